@@ -13,8 +13,7 @@ import (
 // transaction. Bolt keeps at least two records in each B-tree leaf and rewrites the last leaf on every append. With one
 // record per block, it would write each block three times.
 //
-// A record's index consists of a set top bit, the entry's index, and the piece number in the low pieceBits bits. An
-// unsplit entry is stored under its own index, below all pieces, and is read unchanged.
+// A record's index consists of a set top bit, the entry's index, and the piece number in the low pieceBits bits.
 type pieces struct{ *raftboltdb.BoltStore }
 
 const (
@@ -30,10 +29,7 @@ func pieceIndex(entry uint64, piece int) uint64 { return inPieces | entry<<piece
 
 // entryIndex returns the index of the entry that a record belongs to.
 func entryIndex(record uint64, err error) (uint64, error) {
-	if record >= inPieces {
-		record = record &^ inPieces >> pieceBits
-	}
-	return record, err
+	return record &^ inPieces >> pieceBits, err
 }
 
 // FirstIndex implements raft.LogStore.
@@ -73,11 +69,7 @@ func (p pieces) GetLog(index uint64, l *raft.Log) error {
 	if index > maxIndex {
 		return raft.ErrLogNotFound // a leader can make the library ask for any index
 	}
-	err := p.BoltStore.GetLog(pieceIndex(index, 0), l)
-	if errors.Is(err, raft.ErrLogNotFound) {
-		return p.BoltStore.GetLog(index, l)
-	}
-	if err != nil {
+	if err := p.BoltStore.GetLog(pieceIndex(index, 0), l); err != nil {
 		return err
 	}
 	size, n := binary.Uvarint(l.Data)
@@ -100,37 +92,10 @@ func (p pieces) GetLog(index uint64, l *raft.Log) error {
 
 var errPiece = errors.New("the stored entry is incomplete")
 
-// DeleteRange implements raft.LogStore. The range must be at the start or the end of the log.
+// DeleteRange implements raft.LogStore.
 func (p pieces) DeleteRange(first, last uint64) error {
-	oldest, err := p.BoltStore.FirstIndex()
-	if err != nil {
-		return err
-	}
-	newest, err := p.LastIndex()
-	if err != nil {
-		return err
-	}
-	for _, r := range recordRanges(oldest, newest, first, last) {
-		if err := p.BoltStore.DeleteRange(r[0], r[1]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// recordRanges returns the ranges of records for the entries first to last. They are ordered so that a crash between
-// two deletions leaves no gap in the log. The argument oldest is the first record's index, and newest is the last
-// entry's.
-func recordRanges(oldest, newest, first, last uint64) [][2]uint64 {
-	last = min(last, maxIndex)
-	split, before := [2]uint64{pieceIndex(first, 0), pieceIndex(last, 1<<pieceBits-1)}, [2]uint64{first, last}
-	switch {
-	case first > last:
+	if last = min(last, maxIndex); first > last {
 		return nil
-	case oldest >= inPieces:
-		return [][2]uint64{split}
-	case last < newest: // the range is at the start of the log
-		return [][2]uint64{before, split}
 	}
-	return [][2]uint64{split, before}
+	return p.BoltStore.DeleteRange(pieceIndex(first, 0), pieceIndex(last, 1<<pieceBits-1))
 }
