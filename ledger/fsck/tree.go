@@ -141,20 +141,6 @@ func (t *tree) add(byEntry, byTile tlog.Hash) {
 	}
 }
 
-// splitEdge returns the complete entries of an edge file, and the number of bytes left over.
-func splitEdge(data []byte) (entries [][]byte, rest int) {
-	data = data[layout.EdgeHeader:]
-	for len(data) >= 2 {
-		n := int(binary.BigEndian.Uint16(data))
-		if len(data) < 2+n {
-			break
-		}
-		entries = append(entries, data[2:2+n])
-		data = data[2+n:]
-	}
-	return entries, len(data)
-}
-
 // edge reads the entries of the last, partial bundle. They are normally in the edge file. If the node crashed after it
 // filled the bundle but before it updated the index, they are in the bundle file.
 func (t *tree) edge() {
@@ -169,7 +155,7 @@ func (t *tree) edge() {
 		t.unread, t.lost = t.unread || want > 0, t.lost || want > 0
 		return
 	}
-	entries, rest := splitEdge(data)
+	entries, rest := tilestore.SplitPrefix(data[layout.EdgeHeader:])
 	switch at := binary.BigEndian.Uint64(data); {
 	case at == number && len(entries) >= want:
 		if len(entries) > want || rest > 0 {
@@ -224,7 +210,7 @@ func (c *checker) readable() uint64 {
 	if !ok || len(data) < layout.EdgeHeader || binary.BigEndian.Uint64(data) != n {
 		return n * tlog.TileWidth
 	}
-	entries, _ := splitEdge(data)
+	entries, _ := tilestore.SplitPrefix(data[layout.EdgeHeader:])
 	return n*tlog.TileWidth + min(uint64(len(entries)), tlog.TileWidth-1)
 }
 

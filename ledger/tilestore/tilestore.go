@@ -113,15 +113,16 @@ func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 	} else if at < number {
 		return nil, fmt.Errorf("the edge file holds bundle %d, but the index expects bundle %d", at, number)
 	}
-	entries := splitPrefix(data[layout.EdgeHeader:])
+	entries, _ := SplitPrefix(data[layout.EdgeHeader:])
 	if len(entries) < want {
 		return nil, fmt.Errorf("bundle %d has %d entries, but the index expects %d", number, len(entries), want)
 	}
 	return slices.Clip(entries[:want]), nil
 }
 
-// splitPrefix splits a bundle into entries. It ignores a last entry that a crash has truncated.
-func splitPrefix(data []byte) (out [][]byte) {
+// SplitPrefix splits a bundle into entries. It leaves out a last entry that a crash has truncated, and returns the
+// number of bytes that it has left out.
+func SplitPrefix(data []byte) (out [][]byte, rest int) {
 	for len(data) >= 2 {
 		n := int(binary.BigEndian.Uint16(data))
 		if len(data) < 2+n {
@@ -130,7 +131,7 @@ func splitPrefix(data []byte) (out [][]byte) {
 		out = append(out, data[2:2+n:2+n])
 		data = data[2+n:]
 	}
-	return out
+	return out, len(data)
 }
 
 // edgeReader provides the partial tiles that OpenTileTree needs. It computes them from the level below.
@@ -427,11 +428,11 @@ func (t *Store) group(number uint64) ([][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", name, err)
 	}
-	g := &group{number, splitPrefix(data)}
+	entries, _ := SplitPrefix(data)
 	if len(data) <= maxRecentGroup {
-		recent.Store(g)
+		recent.Store(&group{number, entries})
 	}
-	return g.entries, nil
+	return entries, nil
 }
 
 // Compressed returns the file of a full bundle, which is a gzip stream.
