@@ -127,7 +127,7 @@ func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 		if d != nil || err != nil {
 			break
 		}
-		d, _ = fetchHeldDevice(ctx, other, key, holder) // After a failure, the first answer stands.
+		d, _ = fetchHeldDevice(ctx, other, key, holder) // After a failure, the first answer remains.
 	}
 	return d, err
 }
@@ -181,7 +181,7 @@ func findMissing(ctx context.Context, c *Client, ids []ledger.Hash, devices []*D
 		if len(missing) == 0 {
 			return
 		}
-		found, _ := freshDevices(ctx, other, missing) // After a failure, the first answer stands.
+		found, _ := freshDevices(ctx, other, missing) // After a failure, the first answer remains.
 		for i, d := range found {
 			if devices[at[i]] = d; d != nil {
 				c.transport.nodes.Prefer(other.transport.nodes.First())

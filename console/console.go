@@ -1,7 +1,8 @@
 // Package console serves the read-only web console of one channel, and the device list of "quorate device list".
 //
 // Pages about one record read the node's final state directly. Search, lists and charts come from package index. All
-// pages are rendered on the server, and work without JavaScript except for the verification of receipts.
+// pages are rendered on the server, and work without JavaScript except for the verification of receipts, which
+// assets/receipt.js does in the browser.
 package console
 
 import (

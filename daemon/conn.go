@@ -67,7 +67,7 @@ func noteState(c net.Conn, state http.ConnState) {
 	}
 }
 
-// occupy takes a place in the port's pool, in the name of the client at an address.
+// occupy takes a slot in the port's pool, in the name of the client at an address.
 func (c *conn) occupy(ip netip.Addr) {
 	l := c.port.limiter
 	each := l.limits.ClientConnections

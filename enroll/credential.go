@@ -34,7 +34,8 @@ const (
 // Never returns the value of CredentialSettings.Expires for no expiry, which is that of RFC 5280 section 4.1.2.5.
 func Never() time.Time { return time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) }
 
-// The states of a credential. Only an active one can be used. What came from an expired or used one keeps working.
+// The states of a credential. Only an active one can be used. The accounts and certificates that came from an expired
+// or used one keep working.
 const (
 	CredentialDisabled = "disabled"
 	CredentialActive   = "active"

@@ -19,7 +19,7 @@ func open(directory string, names ...string) enroll.CredentialSettings {
 	return enroll.CredentialSettings{Open: true, Directory: directory, Policy: enroll.Rules(enroll.Challenge, names...)}
 }
 
-// age moves the requests of an account or a family into the past, and gives their certificates a life.
+// age moves the requests of an account or a family into the past, and gives their certificates a lifetime.
 func (f *fixture) age(owner string, by, life time.Duration) {
 	testkit.Must(f.db.Exec(`UPDATE enroll_requests SET created = created - $2, not_after = created - $2 + $3
 		WHERE account = $1 OR family = $1`, owner, by.Milliseconds(), life.Milliseconds()))

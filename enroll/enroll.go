@@ -4,6 +4,15 @@
 // [New] returns the implementation. The protocols are in the subpackages. Each declares the methods of [Issuer] that it
 // needs. A refusal is a *reason.Error, which a protocol maps to its own error form. Any other error is an internal
 // failure whose text is not for the client.
+//
+// Concurrent requests share their ledger calls and SQL commits. The service sends a signed certificate again until the
+// ledger has accepted or refused it. Any instance may do that, so the instances need no lock.
+//
+// The package also keeps the credentials with which the operator's own systems enrol, and searches the journal.
+//
+// When the organisation moves to another ledger, uniting.go collects the new ids beside the journal, and one SQL
+// transaction applies them. A certificate that stays behind keeps its row with the log index 0, and package imported
+// keeps its status.
 package enroll
 
 import (
@@ -100,8 +109,8 @@ type Request struct {
 	Names    Names
 	// PublicKey is the key to certify.
 	PublicKey crypto.PublicKey
-	// NotAfter, if not zero, shortens the certificate's life. It never extends what the template allows. A time in the
-	// past is refused with reason.RequestMalformed.
+	// NotAfter, if not zero, shortens the certificate's lifetime. It never extends what the template allows. A time in
+	// the past is refused with reason.RequestMalformed.
 	NotAfter time.Time
 	// Evidence is the protocol message that proved possession. The journal keeps it, and the log entry has its hash.
 	Evidence []byte

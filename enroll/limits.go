@@ -16,7 +16,7 @@ import (
 //
 // Renewals that a certificate's key signs are counted apart from other requests. A stolen key therefore cannot keep a
 // device from enrolling with its identity. A system's renewal that is due passes the limits that it shares with other
-// holders. It is due after a quarter of the previous certificate's life, or after a day if that is sooner.
+// holders. It is due after a quarter of the previous certificate's lifetime, or after a day if that is sooner.
 type Limits struct {
 	// Device is the limit of each device. The default is 20.
 	Device int `json:"device,omitempty"`
@@ -39,8 +39,8 @@ const (
 	// refusalWindow is how long a request counts after the ledger has refused it. The cause may be the operator's, and
 	// the whole fleet should not wait a day once that is fixed.
 	refusalWindow = time.Hour
-	// dueParts is the number of parts of a certificate's life, after the first of which its renewal is due. A client
-	// that renews after two thirds and loses the response is then due once more before the expiry.
+	// dueParts is the number of parts of a certificate's lifetime, after the first of which its renewal is due. A
+	// client that renews after two thirds and loses the response is then due once more before the expiry.
 	dueParts = 4
 
 	// A device's family is one enrolment and the renewals that go back to it. The ledger revokes a device's oldest
@@ -123,8 +123,8 @@ func newestRequest(t *store.Tx, where string, args ...any) (*lifespan, error) {
 	return &l, nil
 }
 
-// isDue reports whether the certificate's renewal is due. A client can ask for a shorter life than its template gives.
-// That makes it due at most Limits.Renewals times a day, so that it cannot escape the shared limits.
+// isDue reports whether the certificate's renewal is due. A client can ask for a shorter lifetime than its template
+// gives. That makes it due at most Limits.Renewals times a day, so that it cannot escape the shared limits.
 func (l lifespan) isDue(templateLife time.Duration, limits Limits, now time.Time) bool {
 	renewals := Limits{Renewals: max(limits.Renewals, 0)}.WithDefaults().Renewals
 	least := min(templateLife/dueParts, limitWindow/time.Duration(renewals))

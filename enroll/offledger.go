@@ -30,12 +30,12 @@ func (l localStatuses) issuerKeyOf(e *entry) string {
 	return imported.IssuerKey(l.s.cfg.CAs().Chains[e.issuer][0]) // An issuer is never deleted.
 }
 
-// list adds the revocation or the hold of an entry, whose cert is set, to the CRLs and to OCSP.
+// list adds the revocation or the suspension of an entry, whose cert is set, to the CRLs and to OCSP.
 func (l localStatuses) list(t *store.Tx, e *entry, crlReason uint64, since time.Time) {
 	(&imported.Record{Certificate: e.cert, Issuer: l.issuerKeyOf(e)}).Revoke(t, int(crlReason), since)
 }
 
-// revocation returns the revocation or the hold that list has stored for an entry, or nil.
+// revocation returns the revocation or the suspension that list has stored for an entry, or nil.
 func (l localStatuses) revocation(ctx context.Context, e *entry) (*imported.Revocation, error) {
 	_, revocation, err := l.s.imported.Status(ctx, l.issuerKeyOf(e), e.cert.SerialNumber)
 	return revocation, unavailable(err)
@@ -97,9 +97,9 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 }
 
 // followDevices does for the certificates that the ledger lacks what the ledger does for the others: it ends them when
-// their device is no longer good or in use here. A suspension ends them too, because nothing lifts an imported hold.
-// A certificate that has such a hold already keeps it. A node's word that a device is missing changes nothing here,
-// because the move has put the certificates of the missing devices on hold.
+// their device is no longer good or activated here. A suspension ends them too, because nothing lifts the suspension of
+// an imported certificate. A certificate that is suspended in that way stays so. A node's unverified report that a
+// device is missing changes nothing here, because the move has suspended the certificates of the missing devices.
 func (l localStatuses) followDevices(ctx context.Context) error {
 	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, func(_ *mirror.State, entries []*entry) error {
 		ids := make([]ledger.Hash, len(entries))

@@ -39,7 +39,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	case !slices.Contains([]int{0, 1, 3, 4, 5, 9}, crlReason):
 		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9",
 			crlReason)
-	case e.imported != nil && (c == nil || !e.revoked): // An admin may give a more severe reason, also after a hold.
+	case e.imported != nil && (c == nil || !e.revoked): // An admin may escalate the reason, also after a suspension.
 	case e.revoked && c == nil && crlReason == reasonKeyCompromise:
 		// A thief may have renewed the certificate and then revoked it for a harmless reason.
 		return s.journal.write(ctx, func(t *store.Tx) { recordCompromise(t, `id = $1`, e.id, s.cfg.Now()) })

@@ -308,7 +308,7 @@ func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, device *cli
 		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
 		m.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
 	case c.isDevice() && !inUse(device):
-		// No node proves that a device is missing, so this is only a hold. The device can still enrol anew.
+		// No node proves that a device is missing, so this is only a suspension. The device can still enrol anew.
 		why = "its device is not good and activated on the new ledger, so the service has put it on hold"
 		m.s.local.list(t, c.entry, ledger.CertificateHold, m.s.cfg.Now())
 	default:

@@ -1,9 +1,14 @@
 // Package gateway makes unmodified proxies, VPN gateways and brokers enforce the ledger's revocations.
 //
-// A [Gateway] runs next to such a program and keeps a verified local view of the ledger (package view). From that view
-// and its [Rules], it terminates mutual TLS for a TCP service, answers a proxy's forward-auth requests, terminates
+// A [Gateway] runs next to such a program and keeps a verified local view of the ledger (package mirror). From that
+// view and its [Rules], it terminates mutual TLS for a TCP service, answers a proxy's forward-auth requests, terminates
 // strongSwan's IKE SAs, and runs a hook command. For software that reads files, it also keeps a CA bundle and CRLs
 // current. A light gateway keeps only a status snapshot. docs/guides/gateway has the recipes.
+//
+// [Rules.Decide] and Rules.decideSA make the decisions, and do no I/O. The other parts act on them. The TLS proxy
+// registers a connection before its last check, so that no revocation can fall between the two. It checks the
+// connection again when a log entry names its device, and every 400 ms. strongSwan reports a peer's identity but not
+// its certificate, so index.go finds certificates by name.
 package gateway
 
 import (

@@ -433,7 +433,7 @@ func TestSwitchToPostQuantum(t *testing.T) {
 		l.lie(honest)
 		g.wantEventually(t, d.DER, "200")
 
-		// What it has verified under the new policy survives a restart.
+		// The records that it has verified under the new policy survive a restart.
 		g.stop()
 		l.lie(replace("/", nil))
 		if strings.Contains(start(t, cfg).monitor("/metrics"), "quorate_gateway_view_entries 0\n") {

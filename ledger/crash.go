@@ -60,7 +60,7 @@ func CrashStatementOf(tx *Parsed) *CrashStatement {
 	return a
 }
 
-// Release ends the [Quarantine] of an organisation and of its keys.
+// Release ends the quarantine (record.Quarantine) of an organisation and of its keys.
 type Release struct {
 	Organisation OrgID `cbor:"1,keyasint"`
 }

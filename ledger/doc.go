@@ -3,7 +3,7 @@
 //
 // Every value has exactly one encoding, which is deterministic CBOR (RFC 8949 section 4.2.1). Decoding rejects input
 // that does not re-encode to the same bytes, and the parsers check sizes before they allocate memory. The formats are
-// specified in docs/reference/formats.
+// specified in docs/reference/formats, and operation.go has the table of operations.
 //
 // This package does no I/O and reads no clock. It checks only that data is well formed. Package ledger/state decides
 // whether a transaction is accepted.

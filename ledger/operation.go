@@ -158,7 +158,7 @@ type Consortium struct {
 	Main *Hash `cbor:"5,keyasint,omitempty"`
 	// MainSet is the hash of the main channel's member set, from which this channel verifies proofs. See [Relay].
 	MainSet *Hash `cbor:"6,keyasint,omitempty"`
-	// Private makes the nodes serve only authenticated readers. See [ReadReader].
+	// Private makes the nodes serve only authenticated readers. See record.ReadReader.
 	Private bool `cbor:"7,keyasint,omitempty"`
 }
 

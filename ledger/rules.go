@@ -57,7 +57,7 @@ func (a *RuleChange) check() error {
 	return nil
 }
 
-// RuleKeySize is the length of a [RuleKey], in bytes.
+// RuleKeySize is the length of a record.RuleKey, in bytes.
 const RuleKeySize = 8 + len(OrgID{}) + 8
 
 // Scopes returns the scopes that a certificate is in, in the order in which their rules run. The first rule that

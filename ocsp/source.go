@@ -23,8 +23,7 @@ type Source interface {
 	// is signed as a statement that no such certificate is published, so it must not be used for a failed lookup. id is
 	// untrusted: its Serial may be negative or thousands of bytes long. Status must not modify or retain its slices.
 	//
-	// Status may report an authenticated and accepted revocation as Suspended before it is final. It must never report
-	// an improved status early.
+	// Status reports only final state, so a revocation does not count before it is final.
 	Status(ctx context.Context, id CertID) (CertStatus, error)
 
 	// Issuers returns the currently registered CAs in any order. It is called once per Version, after Freshness.

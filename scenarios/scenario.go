@@ -3,7 +3,8 @@
 // Package catalog lists them.
 //
 // An adapter reaches the ledger through a Ledger. A story runs on a Stage, which is backed by real nodes in the demo
-// and by a ledger in memory in package scenariotest. Neither imports the node's code.
+// and by a ledger in memory in package scenariotest. Neither imports the node's code. The demo's nodes have a clock
+// that the story can move.
 package scenarios
 
 import (

@@ -5,6 +5,9 @@
 // An [Orchestrator] changes these records. A [Follower] combines them with the operator's private terms into a [View],
 // and [Decide] says from a view whether a peer or a request may pass. [Sync] enforces that through CA files for an
 // existing SEPP, and package gate enforces it for every request.
+//
+// operations.go says where each operation of the 5G core names its slice. [Filter] removes the other slices from a
+// response.
 package slicing
 
 import (

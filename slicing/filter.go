@@ -87,7 +87,7 @@ type filter struct {
 	changed bool
 }
 
-// prune returns what is left of the value of a member, and whether its parent should keep it. What is left is an empty
+// prune returns what is left of the value of a member, and whether its parent should keep it. The result is an empty
 // array or object if all its elements were removed, and nil if the value itself is about a slice without a link.
 func (f *filter) prune(name string, value any) (_ any, keep bool) {
 	switch v := value.(type) {

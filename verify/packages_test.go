@@ -110,7 +110,7 @@ func (w *workshop) checkCommand(installed string) {
 		`cat cert.pem cert.pem`,
 		`sed 's/CERTIFICATE/X509 CERTIFICATE/' cert.pem; cat cert.pem`,
 		`sed 's/CERTIFICATE/TRUSTED CERTIFICATE/' cert.pem; cat cert.pem`,
-		`sed '$s/^/====:\n\nAAAA\n/' cert.pem`,              // What precedes the empty line is a header.
+		`sed '$s/^/====:\n\nAAAA\n/' cert.pem`,              // A header precedes the empty line.
 		`printf '\x30\x83\1\0\0%65000s\n' ''; cat cert.pem`, // DER of 64 KiB has a longer header.
 		// OpenSSL also reads DER whose first tag has the long form.
 		`printf '\x3f\x10'; sed /-----/d cert.pem | base64 -d | tail -c +2; printf x; cat cert.pem`,

@@ -13,6 +13,9 @@
 // the checks and their order.
 //
 // In this package, f is the number of members that may be dishonest ([tlog.Policy.F]).
+//
+// The directories python and javascript have independent verifiers, which must agree with this one on every test
+// vector.
 package verify
 
 import (

@@ -3,6 +3,9 @@
 //
 // The package knows neither the ledger nor a database. The caller authenticates the client, verifies proof of
 // possession, decides which names the client may have, and publishes the certificate before it hands it out.
+//
+// A template is a program that the operator writes. It runs with few functions and a limit on its steps, and the CA
+// copies only the allowed fields from its output.
 package authority
 
 import (
@@ -99,8 +102,8 @@ type Request struct {
 	// NotAfter, if not zero, shortens the certificate's validity.
 	NotAfter time.Time
 	// Within, if it is set, is a certificate that the new one must not exceed. The new one has exactly its alternative
-	// names, or else its common name. It gets only those of the template's usages that Within has, and no longer life.
-	// A critical extension that the new one would lack is refused.
+	// names, or else its common name. It gets only those of the template's usages that Within has, and no longer
+	// validity. A critical extension that the new one would lack is refused.
 	Within *x509.Certificate
 }
 

@@ -5,6 +5,8 @@
 //
 // A CRL is dated by the ledger's cosignatures and never by the local clock. While the nodes are unreachable the last
 // CRL stays as it is and eventually expires, so old knowledge never looks new.
+//
+// The package also reads the CRLs of other CA software; see read.go.
 package crl
 
 import (

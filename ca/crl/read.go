@@ -19,7 +19,7 @@ const (
 	oidCertificateIssuer = "2.5.29.29"
 )
 
-// removeFromCRL is the CRLReason with which a delta CRL ends a hold.
+// removeFromCRL is the CRLReason with which a delta CRL ends a suspension.
 const removeFromCRL = 8
 
 // A List is another CA software's CRL whose signature has been verified.
@@ -27,7 +27,7 @@ type List struct {
 	Signer                 *x509.Certificate
 	Number                 *big.Int // nil if it has none
 	ThisUpdate, NextUpdate time.Time
-	Entries                []Entry // without Index and NotAfter, and without those that end a hold
+	Entries                []Entry // without Index and NotAfter, and without those that end a suspension
 }
 
 // Read parses a CRL of version 1 or 2 in DER or PEM (RFC 5280 section 5), and verifies that one of the signers has

@@ -1,6 +1,6 @@
 // Package profile reads X.509 certificates (RFC 5280, X.690) and validates them against a table of profiles.
-// docs/reference/profiles.md describes the same rules. The results are part of consensus: every build must give the
-// same one for the same bytes, block time and grant.
+// docs/reference/profiles.md describes the same rules, and algorithms.go has the table of all algorithms. The results
+// are part of consensus: every build must give the same one for the same bytes, block time and grant.
 //
 // Self-issued certificates must be strict DER, so each has one encoding. CA certificates and the certificates that CAs
 // issue are read leniently, because installed certificates cannot be changed.

@@ -51,7 +51,7 @@ type watched struct {
 	err         error
 	shown       client.Witnesses // the members that have shown the device when all nodes were asked
 	confirmed   uint64           // the size of the log at which enough members confirmed the device's record, or 0
-	retry       time.Time        // until when a refusal stands without a new lookup
+	retry       time.Time        // until when a refusal is valid without a new lookup
 }
 
 // A lookup is the search for one certificate, which all clients that present it wait for.
@@ -96,7 +96,7 @@ func (l *Light) Find(ctx context.Context, p *Peer, now time.Time) (*Certificate,
 		}
 		w = l.await(ctx, p, connected)
 		k, s = l.current()
-		if newer, _ := l.evaluate(k, s, p.Hash, w); w.err == nil { // Otherwise the earlier refusal stands.
+		if newer, _ := l.evaluate(k, s, p.Hash, w); w.err == nil { // Otherwise the earlier refusal remains.
 			c = newer
 		}
 	}
@@ -200,7 +200,8 @@ func (l *Light) runLookups(ctx context.Context) {
 	}
 }
 
-// runBatch performs lookups. It calls next once only those are left for which one node's word is not enough.
+// runBatch performs lookups. It calls next once only those are left for which one node's unverified answer is not
+// enough.
 func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 	limited, cancel := context.WithTimeout(ctx, lookupTimeout+opinionTimeout)
 	defer cancel()
@@ -211,7 +212,7 @@ func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 		l.addDevices(ctx, k, batch, askDevices(ctx, l.cfg.Client, deviceIDs(batch), 0, lookupTimeout)), false)
 	var err error
 	next()
-	// One node has nothing to add to its own answer, unless its member's word is enough.
+	// One node has nothing to add to its own answer, unless one member's statement is enough.
 	if len(batch) > 0 && (len(l.cfg.Client.Nodes().URLs()) > 1 || l.cfg.Client.Trust().Policy().F() == 0) {
 		batch, err = l.askEveryNode(ctx, k, batch)
 	}

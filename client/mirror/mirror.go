@@ -8,6 +8,10 @@
 // Other packages can keep their own records in the same database with a [Hook], so that a program reads the log once.
 //
 // A [Light] gives the same answers from a status snapshot, and asks the nodes about each certificate that is new to it.
+//
+// A mirror applies a bulk revocation when a certificate is looked up, so one log entry never rewrites many records. It
+// can be limited to some CAs, or to those of one organisation. [Mirror.Export] and [Import] copy it to a new instance
+// of a service, which then need not read the whole log.
 package mirror
 
 import (
@@ -159,8 +163,8 @@ func (m *Mirror) load() error {
 	return nil
 }
 
-// postQuantum reports whether a client's trust policy is post-quantum. What it verified before that is not to be
-// trusted.
+// postQuantum reports whether a client's trust policy is post-quantum. Entries that it verified before that are not to
+// be trusted.
 func postQuantum(c *client.Client) bool { return c.Trust().File().PostQuantum() }
 
 // Close waits for the calls of Read that are in progress, and closes the database.

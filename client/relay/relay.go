@@ -1,7 +1,7 @@
 // Package relay carries proofs from the main channel into an additional channel, whose imported devices depend on them.
 //
-// It verifies nothing, because the receiving channel does. After an import, it asks the main channel only for whole
-// status chunks.
+// It verifies nothing, because the receiving channel does that in ledger/state/imported.go. After an import, it asks
+// the main channel only for whole status chunks.
 package relay
 
 import (

@@ -29,7 +29,7 @@ const (
 const label = "quorate/sealed-value/1"
 
 // An envelope is a value as the ledger has it. The ciphertext is a function of the other fields, the content and one
-// random secret. Whoever has the secret can therefore repeat the sender's work, and sees what each recipient gets.
+// random secret. Anybody who has the secret can therefore repeat the sender's work, and sees what each recipient gets.
 type envelope struct {
 	Header
 	channel    ledger.Hash

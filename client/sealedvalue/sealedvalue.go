@@ -2,7 +2,9 @@
 // plus the content encrypted to named organisations with HPKE (RFC 9180) and the KEM MLKEM768-X25519. Contracts see
 // only the commitment. See docs/guides/app/sealed-values.md.
 //
-// The ciphertext stays on the log for ever, so the content must hold no personal data.
+// All ciphertexts of a value derive from one secret. Each recipient can therefore repeat the encryption and see what
+// the others get, and can prove the content to a third party by revealing that secret. The ciphertext stays on the log
+// for ever, so the content must hold no personal data.
 //
 // Sealed values have nothing to do with the seal that ends a log.
 package sealedvalue

@@ -2,6 +2,9 @@
 //
 // The index follows a node's final log in the background. It holds nothing that the log does not, so it is rebuilt
 // whenever its file is missing, damaged or from another log. Its answers carry no proofs.
+//
+// Devices that are equal for every filter form a cohort with a counter, so lists and totals do not scan the devices.
+// The index applies a bulk revocation over several transactions.
 package index
 
 import (

@@ -1,5 +1,5 @@
 // Package view is the model of a web page, with its style, templates and translation. A node's console and the pages
-// for admins both use it.
+// for admins both use it: each of their pages is a function that fills this model in.
 //
 // A page is plain text in a fixed structure. Only html/template produces markup, so a name from the ledger cannot.
 package view

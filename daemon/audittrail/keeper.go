@@ -270,8 +270,8 @@ func (k *Keeper) call(ctx context.Context, arguments map[string]any) error {
 	return err
 }
 
-// unanchored returns the heads of the chains that have grown since their last anchor, newest first. Whoever can write
-// to the database can neither add a head nor hold back that of this process.
+// unanchored returns the heads of the chains that have grown since their last anchor, newest first. Somebody who can
+// write to the database can neither add a head nor hold back that of this process.
 func (k *Keeper) unanchored(ctx context.Context, latest Anchor) (heads []Head, _ error) {
 	type row struct {
 		Head

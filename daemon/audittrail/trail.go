@@ -1,11 +1,15 @@
 // Package audittrail keeps the audit trail of an operator's service: who did what, to what, and with which result.
 //
 // A [Trail] writes records to SQL, in the transaction of their action, and to the log. The records of one process form
-// a hash chain. A chain is never continued by another process, so it depends on nothing in the state directory.
+// a hash chain. A chain is never continued by another process, so it depends on nothing in the state directory. The
+// records of the steps of one change share an id.
 //
 // A [Keeper] anchors the chains' heads on the ledger. All instances of a service share one value there, and each
 // anchors all chains. A database that lacks the newest anchor's records has been restored; see restore.go. [Verify]
 // checks an export against the history of that value, and does not trust the service.
+//
+// After a restore, programs/operator/audit.go stops every component that needs the database. After a move to another
+// ledger, the first anchor there has the hash of a file with the old anchors.
 //
 // docs/guides/operator/audit.md says what this protects against.
 package audittrail

@@ -1,4 +1,5 @@
-// Package quota reads from the ledger's records how much of their quotas organisations and keys have used.
+// Package quota reads from the ledger's records how much of their quotas organisations and keys have used. The node and
+// the service report that in their metrics.
 package quota
 
 import (

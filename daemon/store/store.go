@@ -1,5 +1,6 @@
 // Package store has the helpers for all code that uses SQL: a pool for reads, transactions, reading rows, and batching
-// the writes of concurrent requests. Its subpackage servicedb opens the database of an operator's service.
+// the writes of concurrent requests. Its subpackage servicedb opens the database of an operator's service. That is a
+// separate package so that a node links neither its schema nor the PostgreSQL driver.
 package store
 
 import (

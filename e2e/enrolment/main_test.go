@@ -83,7 +83,7 @@ statuses() {
 }
 `
 
-// What the shell function statuses prints.
+// The output of the shell function statuses.
 const (
 	good      = `(?s)verify OK.*\.pem: good.*\.pem: OK.*verdict: good`
 	revoked   = `(?s)verify OK.*\.pem: revoked.*certificate revoked.*verdict: revoked`

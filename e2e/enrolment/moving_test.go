@@ -106,7 +106,7 @@ authorityInfoAccess = OCSP;URI:http://ocsp.corp.example:2560/, caIssuers;URI:htt
 END
 `
 
-// What the shell function old_status prints.
+// The output of the shell function old_status.
 const (
 	oldGood    = `(?s)verify OK.*\.pem: good.*\.pem: OK`
 	oldRevoked = `(?s)verify OK.*\.pem: revoked.*certificate revoked`
@@ -239,7 +239,8 @@ func TestMoveFromOpenSSL(t *testing.T) {
 	m.run(`old_status web`, oldGood)
 }
 
-// An old copy of the database lacks a revocation, so the service must not vouch for imported certificates from it.
+// An old copy of the database lacks a revocation, so the service must not use it to report imported certificates as
+// good.
 func TestImportedStatusAfterRestore(t *testing.T) {
 	m := newMove(t)
 	m.run(opensslCA + `sign web; sign gone; openssl ca -config old/openssl.cnf -revoke gone.pem

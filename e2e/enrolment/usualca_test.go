@@ -103,7 +103,7 @@ func TestUsualIssuingCA(t *testing.T) {
 		`same key, with another subject`)
 	s.fails(`quorate authority root install stolen.crl`, `issuer-in-use`)
 
-	// What cannot end well is refused without the root's key.
+	// A command that cannot succeed is refused without the root's key.
 	const rotate = `quorate authority root rotate --root root.pem --http-url $HTTP --name "Root 2" root-2`
 	s.run(`rm root.key; quorate authority root sign --dry-run --root root.pem --http-url $HTTP --out no.pem ca-2.csr`,
 		`"no CRL", run "quorate authority root crl"`)

@@ -149,7 +149,7 @@ func (w *world) checkExpiries(manual map[string]time.Time) (err error) {
 	return err
 }
 
-// renewalMargin returns the remaining life below which the alert QuorateRenewalFailed fires.
+// renewalMargin returns the remaining validity below which the alert QuorateRenewalFailed fires.
 func renewalMargin(labels string) time.Duration {
 	switch kind, _, _ := strings.Cut(labels, " "); {
 	case kind == "trust_policy":

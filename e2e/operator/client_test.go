@@ -123,7 +123,7 @@ func (w *world) forDevice(d *client.Device) client.Issuance {
 	}
 }
 
-// issue publishes certificates, all with one outcome, and returns their leaves.
+// issue publishes certificates, all with one outcome, and returns their log indexes.
 func (w *world) issue(want reason.Code, items ...client.Issuance) (indexes []uint64) {
 	w.t.Helper()
 	out, err := w.op.Issue(w.t.Context(), items)

@@ -10,6 +10,9 @@
 //
 // With PostgreSQL all state is in SQL, so several instances can share the database. With SQLite, the used nonces are
 // in memory. docs/guides/operator/acme.md is the guide for users.
+//
+// An order and its authorisations are one row. A nonce carries a MAC, so the server stores only the used ones.
+// strangers.go limits what the accounts of an open credential can use before they have a certificate.
 package acme
 
 import (

@@ -140,8 +140,8 @@ func (is *Issuer) CA() *x509.Certificate { return is.parent }
 // Issue returns a DER certificate for a device. Only the key and the DNS names come from the request. A refusal is a
 // *reason.Error.
 //
-// A line's clock is often wrong, and a device keeps its certificate for life. The validity therefore begins with that
-// of the CA, and has no end (IEEE 802.1AR) unless the profile needs one.
+// A line's clock is often wrong, and a device keeps its certificate for as long as it is in service. The validity
+// therefore begins with that of the CA, and has no end (IEEE 802.1AR) unless the profile needs one.
 func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error) {
 	p, keyID := is.cfg.Profile, ledger.Sum(r.SPKI)
 	switch {

@@ -1,7 +1,11 @@
-// Package catalog keeps an operator's templates and its inventory of devices in SQL, and knows who has which name.
+// Package catalog keeps an operator's templates and its inventory of devices in SQL, and records which holder has which
+// name.
 //
 // Every lookup reads the database, so a change takes effect on all instances at once. A refusal is a *reason.Error. Any
 // other error comes from the database or from Config.Check.
+//
+// An import is written and checked in short transactions, and one update then makes all its rows count. A request
+// records its names before it checks them. Two instances therefore see each other's requests, and need no lock.
 package catalog
 
 import (

@@ -173,8 +173,8 @@ func parseName(der []byte) (name pkix.Name) {
 	return name
 }
 
-// differences lists what the client asked for and the certificate does not have. What the CA adds to a request is not a
-// difference, except within the subject or an extension.
+// differences lists what the client asked for and the certificate does not have. A field that the CA adds to a request
+// is not a difference, except within the subject or an extension.
 func (r *keyRequest) differences(cert *x509.Certificate) (fields []string) {
 	note := func(field string, differs bool) {
 		if differs {

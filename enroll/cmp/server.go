@@ -5,6 +5,8 @@
 // of the operator's systems may instead protect its first request with a MAC under a credential's secret. The handler
 // keeps no state of a transaction, so any instance of the service can answer any of its messages.
 // docs/guides/operator/cmp.md describes the protocol for device engineers.
+//
+// A delegated key signs the responses, so that the CA's own key signs only certificates and CRLs.
 package cmp
 
 import (

@@ -1,6 +1,9 @@
 // Package foreign decides which devices of vendors outside the consortium an operator's service admits. It keeps the
 // vendors' CA certificates, the delivery notes and the vendors' CRLs in SQL, so that all instances agree. It does not
 // use the ledger: package enroll publishes and revokes the devices. docs/guides/operator/foreign.md is the guide.
+//
+// The same SQL conditions admit a device and check it later. A change, such as a new CRL, marks the devices that it
+// affects, and any instance then revokes them.
 package foreign
 
 import (

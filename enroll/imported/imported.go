@@ -4,6 +4,8 @@
 //
 // [Import] takes a stream of items, such as those of [ReadFiles]. It needs only the database, and no running service.
 // A [Tracker] adds the revocations to an issuer's CRLs, and a [Responder] answers OCSP for them.
+//
+// An import is checked and staged in short transactions. Once it is committed, any instance can finish storing it.
 package imported
 
 import (
@@ -66,7 +68,7 @@ type Record struct {
 	Issuer      string      // IssuerKey of the CA that signed it
 	Credential  string      // the id of the credential that it is attached to, or empty
 	Account     string      // the id of the ACME account that ordered it, or empty
-	Revocation  *Revocation // nil unless it is revoked or on hold
+	Revocation  *Revocation // nil unless it is revoked or suspended
 }
 
 // renewalPrefix starts the result of [Record.ID].

@@ -52,7 +52,7 @@ func lastExpiry(where string) string {
 		UNION ALL SELECT not_after FROM imported_certificates` + heldImported + where + `) held)`
 }
 
-// Due returns when the last quarter of a certificate's life begins, in Unix milliseconds. A program that renews the
+// Due returns when the last quarter of a certificate's lifetime begins, in Unix milliseconds. A program that renews the
 // certificate has done so by then.
 func Due(cert *x509.Certificate) int64 {
 	return cert.NotAfter.Add(-cert.NotAfter.Sub(cert.NotBefore) / 4).UnixMilli()

@@ -14,7 +14,7 @@ import (
 // privilegeWithdrawn is the CRLReason of a certificate that is revoked because of another one.
 const privilegeWithdrawn = 9
 
-// A Revocation is the revocation or the hold of a certificate.
+// A Revocation is the revocation or the suspension of a certificate.
 type Revocation struct {
 	Issuer string    `json:"issuer"` // see IssuerKey
 	Serial string    `json:"serial"` // in hex

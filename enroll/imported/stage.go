@@ -130,7 +130,8 @@ func (c *Certificate) check(chains [][]*x509.Certificate) (issuer string, _ *x50
 		}
 	}
 	for _, chain := range chains {
-		// Unlike CheckSignatureFrom, this accepts SHA-1. The admin vouches for the bytes, and they must be revocable.
+		// Unlike CheckSignatureFrom, this accepts SHA-1. The admin is responsible for the bytes, and they must be
+		// revocable.
 		if bytes.Equal(cert.RawIssuer, chain[0].RawSubject) &&
 			chain[0].CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
 			return IssuerKey(chain[0]), cert, nil

@@ -57,8 +57,8 @@ type Keyring struct {
 // NewKeyring returns a keyring. It creates no RA until one is needed.
 func NewKeyring(cfg KeyringConfig) *Keyring { return &Keyring{cfg: cfg} }
 
-// RAs implements [Config.RAs]. It creates an RA if the default CA has none in the first half of its life. Two instances
-// may both do that. Both RAs then work, and all instances hand out the same one afterwards.
+// RAs implements [Config.RAs]. It creates an RA if the default CA has none in the first half of its lifetime. Two
+// instances may both do that. Both RAs then work, and all instances hand out the same one afterwards.
 func (k *Keyring) RAs(ctx context.Context) ([]RA, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -1,8 +1,9 @@
 // Package station is the HTTP service on a production line. It accepts self-issued certificates and signs certificate
 // requests, also while the factory is offline. It collects the certificates in batches and uploads those when it can.
 //
-// An SQLite database is the only record of what the station has acknowledged. Batch files derive from it, so a batch
-// that is damaged or out of date is replaced by a new one. docs/guides/factory/station.md is the user guide.
+// An SQLite database is the only record of what the station has acknowledged. The station can rebuild any batch file
+// from it. It does so if the file is lost, if the line key has changed, or if two devices turn out to share a key.
+// docs/guides/factory/station.md is the user guide.
 package station
 
 import (

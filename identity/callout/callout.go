@@ -1,5 +1,8 @@
 // Package callout sends requests to systems that an operator runs itself: its webhook, its SIM platform and its
 // entitlement server. openapi.yaml describes the requests. All of them are signed as in Standard Webhooks 1.0.
+//
+// An event is queued in the SQL transaction that causes it, so a crash loses none, and any instance delivers it. A
+// notice about a change waits until the ledger has accepted or refused that change.
 package callout
 
 import (

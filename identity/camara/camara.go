@@ -4,6 +4,8 @@
 //
 // A three-legged token comes from a person's login, and identifies their line. A two-legged token comes from the client
 // credentials grant, and the request then names the number. Number Verification accepts only three-legged tokens.
+//
+// Package oidc mounts these APIs and checks their tokens.
 package camara
 
 import (

@@ -5,6 +5,10 @@
 // them in batches, a [Wallet] presents each one once, and a [Verifier] checks a presentation. The ledger holds each
 // issuer's key and the hash of its status list, so the verifier trusts only the consortium's trust policy. All
 // signatures are ES256 and all digests are SHA-256.
+//
+// Wallets fetch credentials by OpenID4VCI. The issuer has one SQL row for each credential, with a foreign key to its
+// person. Erasing the person clears that key, and the issuer counts such a row as revoked. An erasure thus revokes all
+// the person's credentials.
 package credential
 
 import (

@@ -4,6 +4,9 @@
 // A DID document is not stored. It is derived from log entries, whose receipts and status proofs travel in its
 // metadata. [NewHandler] serves the HTTP binding of W3C DID Resolution on a node. [Verify] checks the proofs in an
 // answer and derives the document again, and [Client] does that for each node that it asks.
+//
+// Each kind of subject has one function, which kindOf selects. The node runs it to collect the proofs, and the verifier
+// runs the same function on those proofs.
 package did
 
 import (

@@ -5,6 +5,9 @@
 // The regulator files a [Request] and sends its [Opening] to the app's operator. That operator finds the person's DID
 // and sends a [Referral] to the home operator, which encrypts a [Result] to the regulator's key. The ledger gets only
 // salted commitments to the sub and the DID, and the hash of the encrypted result.
+//
+// Admins approve by appointing the regulator's service key to a role, because only admins can do that and a contract
+// can read roles. The operators' services keep no state for a disclosure.
 package disclosure
 
 import (

@@ -7,6 +7,9 @@
 // quota on blinded elements keeps it from trying all numbers.
 //
 // Operators talk over mutual TLS. The ledger has their URLs, their TLS keys and the daily counts, but no tags.
+//
+// Each row caches its tags, so a rebuild of the list computes only the new ones, and resumes after a restart. The
+// finished list and the quotas are in SQL, so all instances agree.
 package match
 
 import (

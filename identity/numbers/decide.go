@@ -2,7 +2,8 @@
 //
 // The members grant ranges, which are E.164 prefixes, by vote. An operator may assert a number in its own range, or one
 // for which it shows a [Statement] by the range's holder. Statements travel only between operators, so no single number
-// reaches the ledger. [Decide] is the rule, and a [Service] collects the facts for it.
+// reaches the ledger. [Decide] is the rule, and a [Service] collects the facts for it. Tokens, the CAMARA APIs,
+// credentials and fraud warnings all use this one rule.
 package numbers
 
 import (
@@ -20,7 +21,7 @@ import (
 // Lifetime is how long a statement is valid.
 const Lifetime = 90 * 24 * time.Hour
 
-// A Statement is a range holder's word that a number has been ported with a person.
+// A Statement is a range holder's declaration that a number has been ported with a person.
 //
 // It names the person, because the ledger says at every moment which operator serves them. When they port again, port
 // back or are erased, the statement is useless to its recipient at once, although nobody has revoked it.

@@ -1,6 +1,6 @@
 package numbers
 
-// This file has the life of a statement: the holder issues it, and the recipient renews it.
+// This file has the lifecycle of a statement: the holder issues it, and the recipient renews it.
 
 import (
 	"bytes"

@@ -159,7 +159,8 @@ func (ad *admission) visitorScopes(scopes []string, home string) []string {
 	return without(scopes, scopeGroups)
 }
 
-// screenVisitor removes from a home operator's release what this operator must not sign on that operator's word.
+// screenVisitor removes from a home operator's release what this operator must not sign merely because that operator
+// reports it.
 func (ad *admission) screenVisitor(r *release, scopes []string, home string) error {
 	r.Claims = intersect(r.Claims, claimsOf(ad.visitorScopes(scopes, home)))
 	if !slices.Contains(ad.cfg.TrustEmailFrom, home) {

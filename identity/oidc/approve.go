@@ -247,7 +247,8 @@ func (ap *approvals) addPasskey(ctx context.Context, s *session, who *person.Per
 	return err
 }
 
-// approveByToken approves a new session on the operator's word. The login has neither a key nor a consent.
+// approveByToken approves a new session for a person whom the operator has identified itself. The login has neither a
+// key nor a consent.
 func (ap *approvals) approveByToken(ctx context.Context, s *session, who *person.Person) (err error) {
 	if err := ap.sessions.countApproval(who.DID + " " + s.Ask.ClientID); err != nil {
 		return err

@@ -174,7 +174,7 @@ func testFormerRecipient(t *testing.T, one, three *operator) {
 	expect(t, one.cfg.Persons.Maintain(ctx), reason.Accepted)
 	four.copiesFrom("op-two", testkit.Must(two.numbers.Notices(ctx, numbers.Cursor{})).Notices...)
 
-	// The holder's word does not end the notice while op-two serves Alice.
+	// The holder's statement does not end the notice while op-two serves Alice.
 	one.report(person.Change{Person: aliceNumber, Event: person.Recycled})
 	nina := one.enrol(aliceNumber, "Nina")
 	shop.expectNumber(one, nina, aliceNumber, false)

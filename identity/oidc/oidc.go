@@ -9,6 +9,10 @@
 // The provider stores no attributes. Each token or userinfo request reads them from the home operator's records, after
 // checking the person, the key and the consent against the ledger. A withdrawal therefore takes effect at once.
 //
+// A new login travels in a cookie until the person chooses a method, so opening the sign-in page stores nothing.
+// limits.go bounds the rows after that. A signed-in browser is one more row (browsers.go). Every login ends through one
+// function in ending.go, and backchannel.go reports that to its app.
+//
 // # Parts
 //
 // A Provider only assembles its parts (parts.go), routes requests to them and runs their periodic work. Each part lists

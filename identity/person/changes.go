@@ -29,7 +29,7 @@ const (
 	Ported = "ported"
 )
 
-// A Change is one event in the life of a subscriber or a number.
+// A Change is one event in the history of a subscriber or a number.
 type Change struct {
 	Person string `json:"person"` // a DID or an Enrolment.Handle; Recycled and Ported need a number
 	Event  string `json:"event"`
@@ -231,7 +231,7 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 	if moved && next.Link != nil {
 		next.Link = &Link{Expires: a.cfg.now()} // Without any link, a text message could open the account.
 	}
-	// Whoever has the replaced card must no longer pass for the holder of the number's SIM.
+	// A person with the replaced card must no longer pass for the holder of the number's SIM.
 	for _, k := range st.old.Keys {
 		if st.Event == SIMChange && k.Kind == login.Card && k.AddedAt.Unix() < st.Date.Unix() {
 			next.Keys, next.KeyChangedAt, next.HadKey, next.Link = without(next.Keys, k.ID()), a.cfg.now(), true, nil

@@ -10,6 +10,9 @@
 // A Service has the operations, and builds them from parts. A recordReader checks records against the ledger, a
 // withdrawalQueue retries withdrawals, a notifier announces changes, and a suspender ends logins. On top of these, a
 // keyEditor publishes changes of keys, a changeApplier applies the operator's reports, and departures ends portings.
+//
+// When the operator moves to another ledger, moving.go derives each new record from the old one, after it has verified
+// that against the old ledger.
 package person
 
 import (

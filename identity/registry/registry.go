@@ -1,6 +1,7 @@
 // Package registry connects an operator's identity services to the ledger. It calls contracts with the operator's
 // service key, and answers reads from a verified local copy that follows the log. A read therefore sends no request,
-// and keeps working for a limited time while no node is reachable.
+// and keeps working for a limited time while no node is reachable. The copy is outside the SQL database, so somebody
+// who can write to that cannot change it.
 package registry
 
 import (

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/mod/modfile"
+
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
@@ -56,6 +59,53 @@ func hasAnchor(page, anchor string) bool {
 		}
 	}
 	return false
+}
+
+// TestTour checks that the files and directories that ARCHITECTURE.md names exist. Where the page says "`Name` in
+// `file.go`", that file must declare the function.
+func TestTour(t *testing.T) {
+	enterRoot(t)
+	text := string(testkit.Must(os.ReadFile("ARCHITECTURE.md")))
+	mentions := regexp.MustCompile("(?:`(\\w+)`\\s+in\\s+)?`(\\w+(?:/\\w+)+(?:\\.go)?)`").FindAllStringSubmatch(text, -1)
+	if len(mentions) == 0 {
+		t.Fatal("the page names no file")
+	}
+	for _, m := range mentions {
+		function, name := m[1], m[2]
+		if _, err := os.Stat(name); err != nil && name != "crypto/x509" {
+			t.Errorf("the page names %s, which does not exist", name)
+		} else if function != "" {
+			declaration := regexp.MustCompile(`(?m)^func (\(.*?\) )?` + function + `\(`)
+			if !declaration.Match(testkit.Must(os.ReadFile(name))) {
+				t.Errorf("the page names the function %s, which %s does not declare", function, name)
+			}
+		}
+	}
+}
+
+// TestDependencies checks that docs/reference/dependencies.md lists exactly the modules that go.mod requires directly.
+func TestDependencies(t *testing.T) {
+	enterRoot(t)
+	listed := map[string]bool{}
+	page := string(testkit.Must(os.ReadFile("docs/reference/dependencies.md")))
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(page, -1) {
+		for name := range strings.SplitSeq(row[1], "`, `") {
+			listed[name] = true
+		}
+	}
+	for _, r := range testkit.Must(modfile.Parse("go.mod", testkit.Must(os.ReadFile("go.mod")), nil)).Require {
+		if r.Indirect {
+			continue
+		}
+		name := strings.TrimPrefix(r.Mod.Path, "github.com/")
+		if !listed[name] {
+			t.Errorf("the page does not say why go.mod requires %s", name)
+		}
+		delete(listed, name)
+	}
+	for name := range listed {
+		t.Errorf("the page lists %s, which go.mod does not require directly", name)
+	}
 }
 
 // TestProgram checks that the example program in docs/guides/gateway/relying-party.md compiles.

@@ -1,6 +1,8 @@
 // Package outbound has the HTTP client for URLs that another party chose, such as URLs on the ledger and the redirects
 // of an ACME challenge. The client limits the time and the size of a response. It connects only to public addresses
 // and to the networks that its Policy allows, so that the other party cannot use it to reach internal hosts.
+//
+// Other code must not create an HTTP client of its own, unless internal/archtest/outbound_test.go lists it.
 package outbound
 
 import (

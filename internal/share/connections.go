@@ -24,7 +24,7 @@ type Connections struct {
 	others, protected holdings
 }
 
-// A Connection is a place in a pool of [Connections]. It is idle at first.
+// A Connection is a slot in a pool of [Connections]. It is idle at first.
 type Connection struct {
 	pool   *Connections
 	client string
@@ -102,7 +102,7 @@ func (c *Connection) Protect() {
 	}
 }
 
-// Remove frees the connection's place. It does nothing if the connection has been evicted or removed.
+// Remove frees the connection's slot. It does nothing if the connection has been evicted or removed.
 func (c *Connection) Remove() {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()

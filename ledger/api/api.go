@@ -1,6 +1,6 @@
 // Package api serves a [record.Reader] and a [ledger.Submitter] over HTTP, and defines the JSON requests and responses.
 // Clients use /v1/<channel>/. The log itself is at /log/<channel>/<n>/, as C2SP tlog-tiles. Package client is
-// the Go client.
+// the Go client. routes.go lists the routes, and openapi.json describes them.
 //
 // Every error response is an RFC 9457 problem with a reason code. Handlers read only through the interfaces in
 // [Config], and limit the size of every request body.

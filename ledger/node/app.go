@@ -50,7 +50,7 @@ func (a app) Fit(ctx context.Context) error {
 
 var errNotNow = errors.New("not now")
 
-// Validate implements order.App (step 3).
+// Validate implements order.App. It checks a leader's block before this member stores it.
 func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 	b, err := a.parsed.block(raw)
 	if err != nil {
@@ -99,7 +99,7 @@ func (a app) warmAhead(b *ledger.Block) {
 	}()
 }
 
-// Deliver implements order.App (step 4).
+// Deliver implements order.App. It passes an ordered block to the commit machine.
 func (a app) Deliver(ctx context.Context, o order.Ordered) (order.Members, error) {
 	b, err := a.parsed.block(o.Block)
 	if err != nil {

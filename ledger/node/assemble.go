@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Assemble implements order.App (step 2 of the commit path). It blocks while a proposal would be pointless: the
+// Assemble implements order.App. It blocks while a proposal would be pointless: the
 // previous block is not yet executed, too many blocks are not yet final, or this node's clock was set back so that the
 // block would be rejected.
 func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// exchange sends this member's cosignatures to every peer and receives theirs (step 7 of the commit path). Each peer
+// exchange sends this member's cosignatures to every peer and receives theirs. Each peer
 // has one sending goroutine and a bounded outbox that keeps the newest items. Responses carry the peer's own newest
 // cosignature, so the sender also learns the peer's progress.
 type exchange struct {

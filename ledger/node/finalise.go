@@ -14,8 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// finalise writes final blocks to disk, publishes their checkpoint and answers the waiting clients (step 8 of the
-// commit path).
+// finalise writes final blocks to disk, publishes their checkpoint and answers the waiting clients.
 func (d *driver) finalise(o commit.Finalise) (commit.Input, error) {
 	last := o.Blocks[len(o.Blocks)-1]
 	var entries [][]byte
@@ -115,7 +114,7 @@ func (d *driver) refresh(o commit.Refresh) error {
 	return d.publish(note, st)
 }
 
-// answerFinal answers the clients that wait for the transactions of a final block (step 9).
+// answerFinal answers the clients that wait for the transactions of a final block.
 func (d *driver) answerFinal(p *commit.Pending) {
 	for _, r := range p.Results {
 		d.waiters.answer(r.ID, answer{result: r})

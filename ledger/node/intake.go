@@ -39,7 +39,7 @@ type intake struct {
 // any more. The result of that block is the answer.
 var errOrdered = fmt.Errorf("%w: the transaction is already in a block", ledger.ErrBusy)
 
-// submit performs steps 1 and 9 of the commit path.
+// submit checks a client's transaction, passes it to the leader, and waits until its result is final.
 func (in *intake) submit(ctx context.Context, submission []byte) (ledger.Result, error) {
 	tx, err := in.parseInTurn(ctx, submission)
 	if err != nil {

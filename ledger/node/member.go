@@ -6,6 +6,10 @@
 // stops instead of guessing. Decisions that belong to ledger/state or ledger/commit must never be made here.
 //
 // One goroutine, called "the loop" in this package, owns the commit machine and performs the writes.
+//
+// If a block crashes the process twice, the node halts before it, until a quorum has refused the transaction at fault
+// (docs/decisions/15-crashing-blocks.md). The node collects ML-DSA cosignatures beside the commit protocol, after a
+// block is final (docs/decisions/23-post-quantum-proofs.md).
 package node
 
 import (

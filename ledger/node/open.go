@@ -21,7 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
-// Open starts a member on an initialised directory (step 11 of the commit path).
+// Open starts a member on an initialised directory.
 func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	defer func() {
 		if err != nil {

@@ -176,7 +176,7 @@ func (q *postQuantum) checkFinal(
 	if root != cp.Root {
 		return nil, 0, reason.New(reason.BadCheckpoint, "this node's log has another root at size %d", cp.Size)
 	}
-	// Whoever can forge Ed25519 chooses the attested time, so the log itself must limit it too.
+	// An attacker who can forge Ed25519 chooses the attested time, so the log itself must limit it too.
 	next, err := v.BlockWith(cp.Size)
 	return set, min(at, attested.Time, uint64(next.Time.Time().Add(supersededAfter).Unix())), err
 }

@@ -84,7 +84,7 @@ func TestRightsLostInABlock(t *testing.T) {
 	rotation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1")
 	waiting := [][]byte{rotation}
 	for i := range uint64(ledger.MaxUnlogged + 1) {
-		// refused, and in the same lane as the key change
+		// refused, and in the same share of the queue as the key change
 		body := ledgertest.Publish(c.Device("ACME-2", "acme-cells.example", 0))
 		waiting = append(waiting,
 			c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 100 + i}, [][]byte{body}, "other-cells/admin-1"))

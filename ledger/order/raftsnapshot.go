@@ -83,7 +83,7 @@ func (r *Raft) limitTrailing() error {
 	return engine.ReloadConfig(c)
 }
 
-// Snapshot implements raft.FSM (step 10 of the commit path).
+// Snapshot implements raft.FSM.
 func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.r.mu.Lock()
 	later := f.r.later

@@ -121,8 +121,9 @@ func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 	return c, nil
 }
 
-// checkAnnounced refuses to connect to this machine or to a link-local address on another member's word. It sees the
-// address after DNS. Loopback is allowed if this member's own address is there too, as when all share one machine.
+// checkAnnounced refuses to connect to this machine or to a link-local address that another member has announced. It
+// sees the address after DNS. Loopback is allowed if this member's own address is there too, as when all share one
+// machine.
 func (n *Network) checkAnnounced(ctx context.Context, _, address string, _ syscall.RawConn) error {
 	target, err := netip.ParseAddrPort(address)
 	if err != nil {

@@ -34,7 +34,7 @@ func ReadUnprovenKey(get Getter, key ledger.Hash) (u UnprovenKey, err error) {
 	return u, err
 }
 
-// UnprovenIDs returns the ids of the unproven KeyRecords of the key with the given key id, oldest first.
+// UnprovenIDs returns the ids of the unproven [Key] records of the key with the given key id, oldest first.
 func UnprovenIDs(get Getter, key ledger.Hash) (ids []ledger.Hash, err error) {
 	u, err := ReadUnprovenKey(get, key)
 	for _, user := range u.Users {

@@ -11,8 +11,8 @@ import (
 )
 
 // This file lets an organisation revoke or suspend a key or a certificate before it publishes it; see
-// ledger.AdvanceStatus. A publication and an operator certificate start with that status. Every other way to bring the
-// target into use for the organisation is refused: a rekey, an activation, a foreign device and a registration.
+// ledger.AdvanceStatus. A publication and an operator certificate start with that status. Every other operation by
+// which the organisation could use the target is refused: a rekey, an activation, a foreign device and a registration.
 
 // validateAdvanceStatus validates a revocation or a suspension in advance.
 func validateAdvanceStatus(val *validator, op *operation, a *ledger.AdvanceStatus) (*outcome, error) {

@@ -16,7 +16,7 @@ import (
 // allReasons lists all revocation reasons in use, and one number that is not a reason.
 var allReasons = []uint64{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10}
 
-// A cell is one cell of the authority table in DATAMODEL.md. The test deliberately repeats the table.
+// A cell is one cell of the table rights. The test deliberately repeats the table.
 type cell struct {
 	who     string // describes the signers in failure messages
 	signers string

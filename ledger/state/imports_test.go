@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestNoUnstableParserImports checks that validation uses neither crypto/x509 nor encoding/asn1. What they accept
-// changes between Go releases, and verdicts must not.
+// TestNoUnstableParserImports checks that validation uses neither crypto/x509 nor encoding/asn1. The input that they
+// accept changes between Go releases, and verdicts must not.
 func TestNoUnstableParserImports(t *testing.T) {
 	list := func(args ...string) []string {
 		t.Helper()

@@ -78,7 +78,7 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key
 }
 
 // rekeyPossession returns how a rekey shows possession of the new key. A rework has the evidence of any batch: a
-// self-signature, or only the line key's word for a CA-issued certificate.
+// self-signature, or only the line key's endorsement for a CA-issued certificate.
 func rekeyPossession(a *ledger.Rekey) uint64 {
 	switch {
 	case a.Rework == nil:

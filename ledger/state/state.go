@@ -11,6 +11,11 @@
 //
 // Many functions return both a *reason.Error and an error. The first is a refusal, on which all members agree. The
 // second is a local failure, after which execution must stop.
+//
+// A transaction that calls a contract declares a work limit in its envelope. The queue, the block and the daily quota
+// can thus count it without running anything. The call runs on a host that buffers its writes. An accepted call leaves
+// its own entry and one entry for each key that it wrote, so [Fold] runs no contract code. [Revalidate] executes the
+// call again, and compares the entries.
 package state
 
 import (

@@ -36,7 +36,7 @@ func userOf(u *record.UnprovenKey, owner ledger.OrgID) *record.KeyUser {
 // proven record, whoever owns that. It returns nil if there is neither.
 func (s *State) keyRecordFor(owner ledger.OrgID, key ledger.Hash) (*record.Key, error) {
 	if !s.records.filter.MayHave(key[:]) {
-		return nil, nil // both RecordKey and RecordUnprovenKey add the key id to the filter
+		return nil, nil // both KindKey and KindUnprovenKey add the key id to the filter
 	}
 	if own, err := s.Key(ledger.UnprovenID(owner, key)); own != nil || err != nil {
 		return own, err
@@ -122,7 +122,7 @@ func (val *validator) compromiseElsewhere(key ledger.Hash, e *ledger.Effects) (*
 // returns their status runs.
 //
 // One organisation cannot use up the limit maxBlocklisted to shield another's certificates. It has at most two
-// KeyRecords, which are far smaller than the limit, and the organisations' operator certificates are visited in turns.
+// key records, which are far smaller than the limit, and the organisations' operator certificates are visited in turns.
 func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint64) ([]ledger.Run, error) {
 	u, err := f.st.records.unprovenKey(key)
 	if err != nil || len(u.Users) == 0 {

@@ -3,10 +3,11 @@
 //
 // The Starlark library counts steps, but one step can take any amount of time and memory. So this package rewrites each
 // contract to call built-in functions that charge for an operation before they perform it. The charges depend only on
-// the source text and the values, never on the library's compiler or on the machine.
+// the source text and the values, never on the library's compiler or on the machine. The charges and the library in
+// lib.star decide the outcome of a call, so all members need the same ones.
 //
-// [New] returns the runtime for the ledger. [RunTests] runs a contract's tests, and [Evaluate] runs one of its
-// functions on local data. [LoadRule] runs an admission rule on the same meter.
+// [New] returns the runtime for the ledger. [RunTests] runs a contract's tests. [LoadRule] runs an admission rule on
+// the same meter.
 //
 // A new operator, function or method needs a line in testdata/vectors.txt, which pins its result and its cost. The
 // tests find it by themselves, and call it with extreme arguments.

@@ -84,7 +84,7 @@ func play(ctx context.Context, world *scenarios.Consortium, out io.Writer, story
 	return scenarios.Play(ctx, world, out, story)
 }
 
-// nodes are the running members of all channels of a story.
+// nodes are the running members of a story's channels.
 type nodes struct{ members []*member.Member }
 
 // startChannel creates a private channel in dir, and starts its members.

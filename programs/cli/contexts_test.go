@@ -132,7 +132,7 @@ func TestSaveContext(t *testing.T) {
 		}
 	}
 
-	// Whoever starts over gets the new context, as often as they do so.
+	// A user who starts over gets the new context, as often as they do so.
 	for _, step := range []struct{ name, current string }{{"acme", "corp"}, {"corp", "corp-3"}, {"corp", "corp-4"}} {
 		f := FolderContext{Name: step.name, Nodes: []string{"http://corp"}, Policy: "q/policy"}
 		if _, current, err := SaveContext(t.Context(), f); err != nil || current != step.current {

@@ -1,6 +1,6 @@
 // Package cli holds what all commands share: the root command, exit codes, the flags that name nodes and the trust
-// policy, and the printing of results. The commands themselves are in its subpackages, which are named after the
-// top-level commands. Package tree lists them.
+// policy, confirmation, and the printing of results as text or JSON. The commands themselves are in its subpackages,
+// which are named after the top-level commands. Package tree lists them.
 package cli
 
 import (

@@ -1,5 +1,8 @@
 // Package governance prepares and reviews the members' decisions on a client. It encodes proposal files, builds the
 // next member set, and finds the keys that a voter must see.
+//
+// An application to join holds values, from which the proposer builds the operations. It has one signature for each
+// possible proposer, because the applicant's id depends on the proposer.
 package governance
 
 import (

@@ -8,6 +8,12 @@
 //	offline/       the keys that people hold; no daemon reads them
 //	state/         the service's keys, and everything that the daemon writes
 //	state/node/    the node's genesis block, keys, data and responder certificate
+//
+// The service reaches its own node through memory, so the node's TLS and limits do not apply to it. If that node stops,
+// the service continues with the other members' nodes.
+//
+// The commands "init", "join" and "up" all create a service with [Staging.AddService], which needs no ledger, and then
+// register it with operator.Register.
 package installation
 
 import (

@@ -1,5 +1,8 @@
 // Package member assembles a member's process from its configuration: the node of one channel, the HTTP API, the OCSP
 // responder, health checks and metrics.
+//
+// On a private channel, readers.go has the one check in front of all routes. For a replica, replica.go feeds a node
+// without keys from the log, and forwards its submissions to the members.
 package member
 
 import (

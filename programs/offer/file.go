@@ -3,6 +3,9 @@
 // An offer is a transaction that still lacks signatures. It travels as a [File]. Its operations, its expiry and the
 // keys that must sign are part of the signed bytes, so they are fixed when the offer is written. The file contains
 // nothing else: [File.Review] decodes the operations, and takes names only from the ledger.
+//
+// An offer has one effect, so that a harmful operation cannot hide among many harmless ones (mix.go). The review also
+// shows what an operation would take away (losses.go).
 package offer
 
 import (

@@ -41,7 +41,7 @@ const (
 	catchUpTimeout = time.Second     // for the mirror to reach the node that reports something new
 	maxClockSkew   = 5 * time.Minute // as in OpenSSL
 
-	// renewalInterval is far shorter than the life of a responder certificate, so that a new member soon gets one.
+	// renewalInterval is far shorter than the lifetime of a responder certificate, so that a new member soon gets one.
 	renewalInterval = time.Hour
 	renewalPause    = 15 * time.Second // between two looks for an issuer that is due
 	prepareTimeout  = 20 * time.Second // for the renewal before an issuer becomes the default

@@ -26,7 +26,7 @@ const ownValidity = 24 * time.Hour
 var errNoSigner = reason.New(reason.CANotUsable, "no issuer is valid; see docs/guides/operator/issuers.md")
 
 // An ownCertificate is a certificate of this instance, whose key is only in memory. It is replaced, with a new key,
-// after half of its life and when the issuers change.
+// after half of its lifetime and when the issuers change.
 type ownCertificate struct {
 	purpose string // for messages
 	// sign returns a new key and its certificate. It runs while mu is held.

@@ -1,5 +1,9 @@
 // Package operator assembles "quorate serve", an operator's service. [Register] registers a new service on the
 // ledger, and [Start] runs it. The table in components.go lists what it serves.
+//
+// watch.go finds out what the ledger would refuse the service, for example because a quota is used up. It reports that
+// as warnings, which leave /readyz at 200, because the service can still serve statuses. uniting.go stops the service's
+// writes and moves it to another ledger.
 package operator
 
 import (

@@ -151,7 +151,7 @@ func (s *Service) checkKeyQuota(ctx context.Context) error {
 }
 
 // keyTerms returns the service key's terms on the old ledger, as far as the standard terms for an organisation with
-// some roles include them. A move thus never widens what the admins have narrowed.
+// some roles include them. A move thus never grants a right that the admins have removed.
 func (s *Service) keyTerms(ctx context.Context, orgRoles uint64) (*ledger.LineKey, error) {
 	id, contracts := s.Env.ServiceKey.KeyID(), s.Env.Ledger.Contracts()
 	key, keyErr := s.Env.Ledger.Registry().Key(ctx, id)

@@ -106,7 +106,7 @@ func testMove(m *moveRig, many int) {
 	m.listed[heldCell.Certificate], m.listed[recalled.Certificate] = ledger.CertificateHold, affiliationChanged
 	good := []holder{h["www"], h["step"], h["refused"], cell, refusedCell, foreign}
 
-	// Steps 1 and 2.
+	// The service stops its writes, and the statuses move.
 	testkit.Check(t, m.s.Drain(ctx))
 	m.checkFrozen(identity, h["step"])
 	testkit.Check(t, m.acme().RevokeCertificate(ctx, m.account, h["early"].Certificate, m.account.PrivateKey,
@@ -114,9 +114,9 @@ func testMove(m *moveRig, many int) {
 	m.listed[h["early"].Certificate] = superseded
 	devices := m.movingConfig()
 	testkit.Check(t, moving.Statuses(ctx, devices))
-	m.check("after step 2", good...)
+	m.check("after the statuses", good...)
 
-	// Steps 3 and 4, and a crash.
+	// The service registers and the devices move. Then the service crashes.
 	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.RegisterThere(ctx)))
 	testkit.Check(t, moving.Devices(ctx, devices))
 	m.stop()
@@ -133,7 +133,8 @@ func testMove(m *moveRig, many int) {
 	}
 	m.check("after a crash", good...)
 
-	// Step 5. The first run stands for one that has crashed before it could record what it had published.
+	// The service copies its data. The first run stands for one that has crashed before it could record what it had
+	// published.
 	m.restart(m.frozen(true))
 	testkit.Check(t, m.s.CopyThere(ctx))
 	testkit.Must(m.s.Env.DB.ExecContext(ctx, `DELETE FROM moved_requests WHERE revoke_for = 0`))
@@ -146,7 +147,7 @@ func testMove(m *moveRig, many int) {
 		since := testkit.Must(m.s.Env.Mirror.Lookup(ledger.Sum(h.Raw), time.Now())).Since
 		m.dates[h.Certificate] = since.Truncate(time.Second)
 	}
-	m.check("after step 5", good...)
+	m.check("after the copy", good...)
 	var left []string
 	for _, h := range []holder{h["refused"], h["refused too"], refusedCell, heldCell} {
 		left = append(left, "operator certificate "+h.SerialNumber.Text(16))
@@ -158,7 +159,7 @@ func testMove(m *moveRig, many int) {
 		t.Errorf("the frozen service has added %d operations to the old ledger", n)
 	}
 
-	// Steps 6 and 7.
+	// Both ledgers are compared, and the service switches.
 	testkit.Check(t, moving.Compare(ctx, devices))
 	for _, a := range testkit.Must(m.new.Client.Registry().Authorities(ctx)) {
 		if limited := a.ID == ledger.Sum(m.issuers[1].Raw); limited != (a.Coverage == ledger.ListedNamespaces) {

@@ -47,8 +47,8 @@ type importer struct {
 // Import copies step-ca's certificates, revocations, ACME accounts and unused binding keys into a service that has
 // taken it over. It works whether or not the service runs, and can be repeated, also after a failure.
 //
-// Import creates no credential and widens none. It switches off the credential of a provisioner that was removed or
-// changed after the takeover, because the change may be a restriction.
+// Import creates no credential and grants no further names to one. It switches off the credential of a provisioner that
+// was removed or changed after the takeover, because the change may be a restriction.
 func Import(ctx context.Context, s *Source, cfg *operator.Config, now func() time.Time) (*Report, error) {
 	saved, err := settingsFor(s.Chain[0], cfg)
 	if err != nil {

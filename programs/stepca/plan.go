@@ -254,7 +254,7 @@ func (p *Plan) conflict(g *Grant, name string, reserved map[string]*Grant) strin
 }
 
 // limitsFor raises the service's limits where the certificates suggest that clients would reach them. It assumes that
-// a client renews three times in a certificate's life, and leaves as much room again.
+// a client renews three times in a certificate's lifetime, and leaves as much room again.
 func limitsFor(byProvisioner [][]Certificate) (limits enroll.Limits) {
 	raise := func(limit *int, standard, need int) {
 		if need > standard {

@@ -3,6 +3,10 @@
 // [Read] reads a STEPPATH into a [Source], and never changes it. [NewPlan] decides what Quorate will grant, which is
 // never more than step-ca did. A [Takeover] fills a new installation, and [Import] repeats its import.
 // [HandBack] is the only function that writes to step-ca's database.
+//
+// NewPlan does no I/O, and turns each provisioner into a credential and a template. The import reads a copy of
+// step-ca's database. The import and the way back use the service's files and not its API, because neither CA serves
+// clients meanwhile.
 package stepca
 
 import (

@@ -48,7 +48,7 @@ type Area struct {
 	// Tasks, if not nil, returns what the first page offers this admin. It is called at each refresh, so it should ask
 	// only the nodes, or routes of the service that stay out of the audit trail.
 	Tasks func(*Request) ([]Task, error)
-	// Search, if not nil, adds a table of the items in which a text starts a word. See [Request.Matches].
+	// Search, if not nil, adds a table of the items in which a text starts a word. See store.Matches.
 	Search func(r *Request, text string) error
 	// Chinese is a JSON object with the translations of its texts. All areas share all translations.
 	Chinese []byte

@@ -19,8 +19,8 @@ import (
 )
 
 // listenOutbound passes requests from the operator's own SEPP to the partner that 3gpp-Sbi-Target-apiRoot or the
-// authority names. Whoever reaches this listener acts as the operator. With Config.Inside, clients therefore need a
-// certificate from those CAs. Without it they speak HTTP/2 without TLS, and the listener must be on the loopback
+// authority names. Any client that reaches this listener acts as the operator. With Config.Inside, clients therefore
+// need a certificate from those CAs. Without it they speak HTTP/2 without TLS, and the listener must be on the loopback
 // interface.
 func (g *Gate) listenOutbound() (err error) {
 	if g.cfg.Outbound == "" {

@@ -1,4 +1,5 @@
-// Package servicedb opens the SQL database of an operator's service and keeps its schema current.
+// Package servicedb opens the SQL database of an operator's service and keeps its schema current. It also takes
+// snapshots of the database, and moves it from SQLite to PostgreSQL.
 //
 // One set of queries and migrations serves SQLite and PostgreSQL. Queries use the placeholders $1, $2 and so on, and
 // tables use only the types TEXT, BIGINT and BYTEA. Times are Unix milliseconds. A state change that must happen once

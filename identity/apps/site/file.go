@@ -1,6 +1,6 @@
 // Package site checks that an app belongs to the site that it names. The ledger cannot fetch a URL, so any operator can
 // register any origin there. Each operator therefore reads the site's own list of apps before it shows an app to a
-// person.
+// person. It repeats that check daily, and limits the checks that each other operator can cause.
 package site
 
 import (

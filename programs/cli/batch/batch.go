@@ -1,4 +1,4 @@
-// Package batch holds the command "batch", which makes, submits, revokes and transfers production lots.
+// Package batch holds the command "batch", which generates, submits, revokes and transfers production lots.
 package batch
 
 import (

@@ -54,8 +54,8 @@ func (s *session) show(p *wire.ProposalPage) (end *signing.Ending, err error) {
 	return end, nil
 }
 
-// printContext finds what a voter needs from the ledger to judge an operation. It prints source code, and adds the rest
-// to end. A comparison with the current state is only meaningful while the proposal is pending.
+// printContext finds what a voter needs from the ledger to decide on an operation. It prints source code, and adds the
+// rest to end. A comparison with the current state is only meaningful while the proposal is pending.
 func (s *session) printContext(end *signing.Ending, o wire.Operation, pending bool) error {
 	switch op := o.Args().(type) {
 	case *ledger.Parameters:

@@ -6,8 +6,8 @@
 // may have keys that the database does not use yet.
 //
 // A restore keeps what the folder has if that is at least as new as the backup, so it loses only what is gone or
-// damaged. It gathers facts, decides in one pure function (plan.go), and acts once its owner has agreed. Package
-// recovery validates the log.
+// damaged. It gathers facts, decides in one pure function (plan.go), and acts once its owner has agreed. It can undo
+// every step but the last, which replaces the node's data. Package recovery validates the log.
 package backup
 
 import (

@@ -3,6 +3,9 @@
 //
 // [Survey] tells the owner what would happen. The move itself is [Statuses], [Devices] and [Compare], in that order.
 // Each of them reads the old ledger's final state, and not its history. Each can be repeated after a crash.
+//
+// Each lot becomes an ordinary batch on the new ledger. Its nonce derives from the old batch's id, so a recall can find
+// it by that id (batch.Resolve).
 package moving
 
 import (

@@ -5,7 +5,10 @@
 // latest position that a quorum is proved to have reached, and a new log to continue in. A quorum of governance keys
 // signs the plan, and each member then seals all earlier logs there. See docs/decisions/16-lost-quorum.md.
 //
-// No copy of the log is trusted. Every block is validated again before a member uses it.
+// No copy of the log is trusted. Every block is validated again before a member uses it. A copy only reads the files of
+// a running node, so the node needs no route for backups.
+//
+// clock.go repairs a sole member that has signed with a wrong clock.
 package recovery
 
 import (

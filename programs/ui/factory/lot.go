@@ -31,7 +31,7 @@ type lot struct {
 	caveat  string // why the node's counts may be too low, translated
 }
 
-// addFile adds what a batch file says. The ledger's word on the vendor takes precedence.
+// addFile adds what a batch file says. The vendor that the ledger names takes precedence.
 func (l *lot) addFile(f batchFile) {
 	if l.files, l.lineKey = f.stem, f.LineKey; l.Vendor == "" {
 		l.Vendor = f.Organisation
@@ -193,7 +193,7 @@ func lotPage(r *ui.Request, l *lot) error {
 
 func lotButtons(r *ui.Request, l *lot) {
 	publish, refused := ui.Primary, ""
-	if l.files.has(reportSuffix) && !l.unanswered() { // What is missing was refused.
+	if l.files.has(reportSuffix) && !l.unanswered() { // The rest was refused.
 		publish, refused = "", ui.Primary
 	}
 	if canSubmit := l.files != "" && !l.revoked && len(l.uploaders(r)) > 0; canSubmit && l.incomplete() {

@@ -41,7 +41,7 @@ func checkNumber(r *ui.Request, did string) {
 	explainNumber(r, p)
 }
 
-// explainNumber adds a section if the operator cannot vouch for a subscriber's number.
+// explainNumber adds a section if the operator may not assert a subscriber's number.
 func explainNumber(r *ui.Request, p *persons.View) {
 	if p.Unverified == "" {
 		return
