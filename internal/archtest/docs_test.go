@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/mod/modfile"
-
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
@@ -93,11 +91,10 @@ func TestDependencies(t *testing.T) {
 			listed[name] = true
 		}
 	}
-	for _, r := range testkit.Must(modfile.Parse("go.mod", testkit.Must(os.ReadFile("go.mod")), nil)).Require {
-		if r.Indirect {
-			continue
-		}
-		name := strings.TrimPrefix(r.Mod.Path, "github.com/")
+	// A direct requirement ends with its version, and an indirect one with a comment.
+	direct := regexp.MustCompile(`(?m)^(?:require |\t)(\S+) v\S+$`)
+	for _, m := range direct.FindAllStringSubmatch(string(testkit.Must(os.ReadFile("go.mod"))), -1) {
+		name := strings.TrimPrefix(m[1], "github.com/")
 		if !listed[name] {
 			t.Errorf("the page does not say why go.mod requires %s", name)
 		}
