@@ -63,6 +63,7 @@ func (x *chain) apply(b *ledger.Block) *state.Executed {
 	if err != nil {
 		x.t.Fatal(err)
 	}
+	recorder.add(x.t, b, e)
 	x.store.Put(e.State.Writes())
 	e.State.Detach()
 	x.head, x.all = e.State, append(x.all, e.Entries...)

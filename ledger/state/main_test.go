@@ -10,7 +10,7 @@ import (
 )
 
 // TestMain checks, after a full run, that the tests produced every reason code about ownership, authority, lifecycle
-// and governance. Only clients produce rule-refuses-all.
+// and governance. Only clients produce rule-refuses-all. With -freeze, it also stores the tests' blocks.
 func TestMain(m *testing.M) {
 	code := m.Run()
 	if code == 0 && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == "" {
@@ -20,6 +20,12 @@ func TestMain(m *testing.M) {
 				fmt.Printf("no test produced the refusal %d %s\n", r.Code, r.Slug)
 				code = 1
 			}
+		}
+	}
+	if code == 0 && *freeze != "" {
+		if err := recorder.write(*freeze); err != nil {
+			fmt.Println(err)
+			code = 1
 		}
 	}
 	os.Exit(code)
