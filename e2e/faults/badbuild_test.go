@@ -35,7 +35,7 @@ func TestBadBuild(t *testing.T) {
 	t.Setenv("BAD_NODE", buildBadNode(t))
 	section := harness.Section(t, "../../docs/guides/runbook.md", "## After a bad build")
 	t.Setenv("RUNBOOK", strings.Join(harness.Lines(harness.Blocks(section, "sh")...), "\n"))
-	for _, name := range []string{"one", "split", "long-split", "quorum"} {
+	for _, name := range []string{"one", "split", "long-split", "quorum", "keep"} {
 		t.Run(name, func(t *testing.T) { runLost(t, "bad-build.sh", "bad-build-"+name+".sh") })
 	}
 }

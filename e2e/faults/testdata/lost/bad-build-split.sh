@@ -14,6 +14,8 @@ says '"ok":false' health a
 
 crash a b c d
 write_plan a b c d
+send main.plan a c
+refuses bad-copy with_bad runbook c 'quorate node continue check'
 apply_plan
 
 # The plan has kept the block that halted the ledger, so the revocation counts without being repeated.

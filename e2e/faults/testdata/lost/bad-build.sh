@@ -19,6 +19,17 @@ install_bad() {
 	done
 }
 
+# with_bad COMMAND... runs a command for which "quorate node" is the bad build.
+with_bad() { PATH=$PWD/bad:$PATH "$@"; }
+mkdir bad
+cat >bad/quorate <<END
+#!/bin/sh
+[ "\$1" = node ] || exec "$(command -v quorate)" "\$@"
+shift
+exec "$BAD_NODE" "\$@"
+END
+chmod +x bad/quorate
+
 health() { curl -s "${URL[$1]}/readyz" | tr -d ' \n'; }
 cosigns() { await says "ca-$1" curl -sf "${URL[a]}/v1/main/checkpoint"; }
 
