@@ -23,6 +23,8 @@ type Operator struct {
 	Now    func() time.Time
 	// Independent makes the activations of Issue independent of the devices' vendors. See [ledger.Activate].
 	Independent bool
+	// NoActivation keeps Issue from looking a device up and activating it. The outcome is then reason.NotActivated.
+	NoActivation bool
 
 	channel atomic.Pointer[ledger.Hash]
 }
@@ -48,8 +50,8 @@ type Issuance struct {
 // that is published gets reason.AlreadyPublished with its receipt, whatever its status is by now.
 func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, error) {
 	out, err := o.issueAll(ctx, items)
-	if err != nil {
-		return nil, err
+	if err != nil || o.NoActivation {
+		return out, err
 	}
 	// A device that turns out to need activation gets one more attempt, with a fresh lookup. A used-up allowance hides
 	// whether it does.

@@ -99,7 +99,7 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 // followDevices does for the certificates that the ledger lacks what the ledger does for the others: it ends them when
 // their device is no longer good or activated here. A suspension ends them too, because nothing lifts the suspension of
 // an imported certificate. A certificate that is suspended in that way stays so. A node's unverified report that a
-// device is missing changes nothing here, because the move has suspended the certificates of the missing devices.
+// device is missing changes nothing here, because it has no proof.
 func (l localStatuses) followDevices(ctx context.Context) error {
 	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, func(_ *mirror.State, entries []*entry) error {
 		ids := make([]ledger.Hash, len(entries))

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -113,10 +114,12 @@ func (m Move) Settle(ctx context.Context) error {
 
 // Copy publishes the valid certificates at the destination, which has the devices, the CAs and the old ledger's
 // suspensions already. The others leave the ledger, and the service keeps their status as it does for imported ones.
-// left receives each valid certificate that the destination has refused. Call Settle first. Copy can be repeated.
+// left receives each valid certificate that the destination has refused. to must not activate devices.
+//
+// Call Settle first. Copy can be repeated, and then tries the refused certificates again.
 func (m Move) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
-	if err := m.translateDevices(ctx); err != nil {
-		return fmt.Errorf("finding the devices' new ids: %w", err)
+	if err := cmp.Or(m.translateDevices(ctx), m.s.journal.write(ctx, forgetRefusals)); err != nil {
+		return fmt.Errorf("preparing the journal: %w", err)
 	}
 	err := m.s.journal.eachPage(ctx, m.s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
 		valid, err := m.keepRevoked(ctx, state, entries)
@@ -139,6 +142,15 @@ func (m Move) Copy(ctx context.Context, to Publisher, left func(what, why string
 		more = len(rows) > 0
 	}
 	return err
+}
+
+// forgetRefusals undoes what an earlier run has recorded for the certificates that the destination refused, because the
+// owner may have removed the cause. Until the switch, the old ledger has their status.
+func forgetRefusals(t *store.Tx) {
+	const refused = `FROM moved_requests m JOIN enroll_requests e USING (id) WHERE why <> '' AND revoked = 0`
+	t.Change(`DELETE FROM imported_revocations WHERE reason = $1 AND serial IN (SELECT serial `+refused+`)`,
+		ledger.CertificateHold)
+	t.Change(`DELETE FROM moved_requests WHERE id IN (SELECT id ` + refused + ` AND m.revoke_for = 0)`)
 }
 
 // translateDevices records the new id of every device that the database names. An id contains that of the owner.
@@ -221,64 +233,75 @@ func (m Move) keepRevoked(ctx context.Context, state *mirror.State, entries []*e
 	})
 }
 
-// publishThere publishes certificates at the destination, and records the log index of each or why it has none.
+// publishThere publishes certificates at the destination, and records the log index of each or why it has none. A node
+// can deny a device, so only the ledger's verified results decide.
 func (m Move) publishThere(ctx context.Context, to Publisher, all []candidate) error {
-	devices, err := m.devicesThere(ctx, all)
+	ids := make([]ledger.Hash, len(all))
+	for i, c := range all {
+		ids[i] = c.device
+	}
+	devices, err := m.s.cfg.Ledger.Devices(ctx, ids)
 	if err != nil {
 		return err
 	}
-	var items []client.Issuance
-	outcomes := make([]client.Outcome, len(all))
-	for i, c := range all {
-		item := client.Issuance{Certificate: c.der, CA: c.issuer, Evidence: ledger.Sum(c.evidence)}
-		// The publisher would activate a device, although the old ledger may have its activation as suspended.
-		switch d := devices[c.device]; {
-		case !c.isDevice():
-		case d == nil:
-			outcomes[i].Code = reason.ClientNotPublished
-			continue
-		case !d.Foreign && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked):
-			outcomes[i].Code = reason.NotActivated
-			continue
-		default:
-			item.Device = d.Key
+	outcomes, keys := make([]client.Outcome, len(all)), make([]ledger.Hash, len(all))
+	for attempt := range 2 {
+		var items []client.Issuance
+		var at []int
+		for i, c := range all {
+			if attempt == 0 || outcomes[i].Code == reason.UnknownTarget || outcomes[i].Code == reason.NotTheHolder {
+				keys[i] = keysUnder(m.s.cfg.Destination.Operator, c.device, devices[i])[attempt]
+				items, at = append(items, client.Issuance{
+					Certificate: c.der, CA: c.issuer, Evidence: ledger.Sum(c.evidence), Device: keys[i],
+				}), append(at, i)
+			}
 		}
-		items = append(items, item)
-	}
-	answers, err := to.Issue(ctx, items)
-	for i := 0; i < len(all) && err == nil; i++ {
-		if outcomes[i].Code == reason.Accepted { // It was sent.
-			outcomes[i], answers = answers[0], answers[1:]
-			err = undecided(outcomes[i])
+		answers, err := to.Issue(ctx, items)
+		for k, answer := range answers {
+			outcomes[at[k]], err = answer, cmp.Or(err, undecided(answer))
+		}
+		if err != nil {
+			return fmt.Errorf("publishing operator certificates: %w", err)
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("publishing operator certificates: %w", err)
+	if err := m.noteEndedDevices(ctx, keys, outcomes); err != nil {
+		return err
 	}
 	return m.s.journal.write(ctx, func(t *store.Tx) {
 		for i, c := range all {
-			m.recordMove(t, c, outcomes[i], devices[c.device])
+			m.recordMove(t, c, outcomes[i], keys[i])
 		}
 	})
 }
 
-// devicesThere returns the destination's records of the certificates' devices, by their old ids.
-func (m Move) devicesThere(ctx context.Context, all []candidate) (map[ledger.Hash]*client.Device, error) {
-	all = slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return !c.isDevice() })
-	ids := make([]ledger.Hash, len(all))
-	for i, c := range all {
-		row := m.s.journal.reads.QueryRowContext(ctx, `SELECT new_id FROM moved_ids WHERE old_id = $1`,
-			hashText(c.device))
-		if err := row.Scan((*hashColumn)(&ids[i])); err != nil {
-			return nil, fmt.Errorf("reading the new id of device %x: %w", c.device, err)
+// noteEndedDevices changes a refusal into reason.NoValidCertificate if the destination proves that the device is
+// revoked. The ledger names only the first fault of a certificate, and checks the device after the CA and the names.
+func (m Move) noteEndedDevices(ctx context.Context, keys []ledger.Hash, outcomes []client.Outcome) error {
+	if !slices.ContainsFunc(outcomes, func(o client.Outcome) bool { return !o.Code.OK() }) {
+		return nil
+	}
+	devices, err := m.s.cfg.Destination.Ledger.Devices(ctx, keys)
+	for i, d := range devices {
+		if d != nil && d.Status == ledger.Revoked && !outcomes[i].Code.OK() {
+			outcomes[i].Code = reason.NoValidCertificate
 		}
 	}
-	found, err := m.s.cfg.Destination.Ledger.Devices(ctx, ids)
-	devices := map[ledger.Hash]*client.Device{}
-	for i, d := range found {
-		devices[all[i].device] = d
+	return err
+}
+
+// keysUnder returns the two ids that a device's key can have under another owner, the likelier one first. Which one it
+// has depends on whether its first publication there has proved possession. Both are zero if d is nil.
+func keysUnder(owner ledger.OrgID, id ledger.Hash, d *client.Device) [2]ledger.Hash {
+	switch {
+	case d == nil:
+		return [2]ledger.Hash{}
+	case d.Foreign:
+		key := ledger.ForeignID(deviceUnder(owner, id, d), d.KeyID)
+		return [2]ledger.Hash{key, key}
+	case d.Key != d.KeyID:
+		return [2]ledger.Hash{ledger.UnprovenID(owner, d.KeyID), d.KeyID}
 	}
-	return devices, err
+	return [2]ledger.Hash{d.KeyID, ledger.UnprovenID(owner, d.KeyID)}
 }
 
 // undecided returns an error for an outcome that says nothing about the certificate. The move must then be repeated.
@@ -291,14 +314,14 @@ func undecided(o client.Outcome) error {
 	return o.Err
 }
 
-// recordMove records what the destination has decided about a certificate, whose device there may be nil.
-func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, device *client.Device) {
+// recordMove records what the destination has decided about a certificate. key names its device there.
+func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, key ledger.Hash) {
 	index, why := uint64(0), ""
 	switch {
 	case o.Code.OK():
-		if index = o.Found.LogIndex; device != nil {
+		if index = o.Found.LogIndex; c.isDevice() {
 			t.Change(`INSERT INTO moved_ids (old_id, new_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
-				hashText(c.deviceKey), hashText(device.Key))
+				hashText(c.deviceKey), hashText(key))
 		}
 	case o.Code == reason.KeyBlocklisted:
 		why = "the new ledger has its key as compromised, so the service has revoked it"
@@ -307,9 +330,8 @@ func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, device *cli
 	case c.old.Status == ledger.Suspended:
 		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
 		m.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
-	case c.isDevice() && !inUse(device):
-		// No node proves that a device is missing, so this is only a suspension. The device can still enrol anew.
-		why = "its device is not good and activated on the new ledger, so the service has put it on hold"
+	case concernsDevice(o.Code): // The device can still enrol anew.
+		why = "its device is not good and activated on the new ledger, so the service has suspended it"
 		m.s.local.list(t, c.entry, ledger.CertificateHold, m.s.cfg.Now())
 	default:
 		why = fmt.Sprintf("the new ledger refuses it (%s); it stays valid in CRLs and OCSP", o.Code)
@@ -318,10 +340,14 @@ func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, device *cli
 		ON CONFLICT (id) DO UPDATE SET log_index = $2, why = $3`, c.id, int64(index), why)
 }
 
-// inUse reports whether a device, which may be nil, is good and activated. The activation counts because a record
-// without one may have the same serial number as a stolen device, but another key.
-func inUse(d *client.Device) bool {
-	return d != nil && d.Status == ledger.Good && (d.Foreign || d.Activation == ledger.Good)
+// concernsDevice reports whether the ledger has refused a certificate because its device is missing, not good or not
+// activated.
+func concernsDevice(code reason.Code) bool {
+	return slices.Contains([]reason.Code{
+		reason.UnknownTarget, reason.KeySuperseded, reason.DeviceRetired, reason.NotTheHolder, reason.NotTheDevice,
+		reason.KeySuspended, reason.NoValidCertificate, reason.NotActivated, reason.ActivationRevoked,
+		reason.ActivationSuspended,
+	}, code)
 }
 
 // Switch gives the journal of a stopped service the ids and log indexes that [Move.Copy] has recorded. It must run

@@ -55,8 +55,10 @@ func (a *Foreign) Name() string { return a.Vendor + "/" + a.Serial }
 func (a *Foreign) Device() Hash { return Device(a.Operator, DeviceForeign, a.Name()) }
 
 // ID returns the id of the device's record.Key: SHA-256(ForeignContext || device hash || key id).
-func (a *Foreign) ID() Hash {
-	device, key := a.Device(), Sum(a.SPKI)
+func (a *Foreign) ID() Hash { return ForeignID(a.Device(), Sum(a.SPKI)) }
+
+// ForeignID returns [Foreign.ID] for a device hash and a key id.
+func ForeignID(device, key Hash) Hash {
 	return sha256.Sum256(slices.Concat([]byte(ForeignContext), device[:], key[:]))
 }
 

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -108,7 +110,7 @@ type change struct {
 
 // A changer applies one kind of operation to devices of a batch.
 type changer struct {
-	// decide returns the change for the device that has the published certificate der.
+	// decide returns the change for the certificate der. d is nil if the nodes report that it is not published.
 	decide func(d *client.Device, der []byte) change
 	// send receives the operations of one transaction. It returns their verdicts, or nil if it did not submit them.
 	send func(bodies [][]byte) ([]ledger.Verdict, error)
@@ -156,9 +158,7 @@ func (x changer) prepare(ctx context.Context, c *client.Client, items []Item) ([
 	})
 	out := make([]change, len(devices))
 	for i, d := range devices {
-		if out[i].Code = reason.UnknownCertificate; d != nil {
-			out[i] = x.decide(d, ders[i])
-		}
+		out[i] = x.decide(d, ders[i])
 		out[i].Serial = items[i].Serial
 	}
 	return out, err
@@ -190,24 +190,22 @@ func (x changer) apply(changes []change, sink Sink) (err error) {
 type RecallConfig struct {
 	Client *client.Client
 	Only   Selection
-	Reason uint64 // RFC 5280 section 5.3.1
-	// Outside, if it is not nil, limits the recall to what Owner has published outside the batch with that id. A bulk
-	// revocation of the batch misses those certificates.
-	Outside *ledger.BatchID
-	Owner   ledger.OrgID
+	Reason uint64       // RFC 5280 section 5.3.1
+	Owner  ledger.OrgID // the batch's organisation
 	// Send receives the operations of one transaction at a time. It returns their verdicts, or nil if it did not submit
 	// them.
 	Send func(bodies [][]byte) ([]ledger.Verdict, error)
 }
 
-// Recall revokes the certificates that a batch has for the selected serials. A certificate that is already revoked
+// Recall revokes the certificates that a batch has for the selected serials. It revokes those that are not published in
+// advance, because a device can publish its own CA-issued certificate later. A certificate that is already revoked
 // counts as done, so Recall may be called again after an interruption.
 func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
 	decide := func(d *client.Device, der []byte) change {
-		cert := d.Certificate(der)
-		if in := cert.Effects.Batch; cfg.Outside != nil && (d.Owner != cfg.Owner || in != nil && *in == *cfg.Outside) {
-			return change{}
+		if d == nil {
+			return revokeInAdvance(der, cfg)
 		}
+		cert := d.Certificate(der)
 		if cert.Status == ledger.Revoked {
 			return change{Result: Result{Code: reason.AlreadyRevoked}}
 		}
@@ -228,6 +226,56 @@ func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
 		}
 		return sink(r)
 	})
+}
+
+// revokeInAdvance returns the change for a certificate that the nodes deny. If they lie, the ledger refuses it with
+// reason.TargetPublished.
+func revokeInAdvance(der []byte, cfg RecallConfig) change {
+	cert, err := profile.Read(der)
+	if err != nil {
+		return change{Result: Result{Code: reason.UnreadableItem}}
+	}
+	return change{Result{Detail: "not published"}, ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+		Owner: cfg.Owner, Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: cert.TBSHash, Reason: cfg.Reason,
+	})}
+}
+
+// Missed reports each item of f to sink. It refuses the certificates that a bulk revocation of the batch with the given
+// id leaves usable. Those that the owner has published outside the batch get reason.NotInBatch. Those that a CA has
+// issued and nobody has published get reason.UnknownCertificate, because their devices can still publish them.
+//
+// Only a person can decide whether to revoke them: the holder of the line key can copy any certificate into the file.
+func Missed(ctx context.Context, f *File, c *client.Client, owner ledger.OrgID, id ledger.BatchID, sink Sink) error {
+	decide := func(d *client.Device, der []byte) (x change) {
+		if d == nil {
+			if cert, err := profile.Read(der); err == nil && !bytes.Equal(cert.Issuer, cert.Subject) {
+				x.Code, x.Detail = reason.UnknownCertificate, "its device can still publish it"
+			}
+			return x
+		}
+		cert := d.Certificate(der)
+		if in := cert.Effects.Batch; d.Owner == owner && cert.Status != ledger.Revoked && (in == nil || *in != id) {
+			x.Code, x.Detail = reason.NotInBatch, "published outside the batch, as "+d.Serial
+		}
+		return x
+	}
+	return changer{decide: decide}.run(ctx, c, f, nil, sink)
+}
+
+// Revoked reports whether a batch has been revoked in bulk. It verifies the answer true against the log, and fails with
+// reason.AnswerNotTrusted if a node has invented it. Nothing proves the answer false.
+func Revoked(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, error) {
+	var b record.Batch
+	if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &b); err != nil || b.BulkRevocations == nil {
+		return false, err
+	}
+	event, err := c.Event(ctx, b.BulkRevocations[0].LogIndex)
+	if err == nil && !slices.ContainsFunc(event.BulkRevocations, func(e wire.BulkRevocationEffect) bool {
+		return e.Scope == ledger.ScopeBatch.String() && e.Target == id.String()
+	}) {
+		err = reason.New(reason.AnswerNotTrusted, "entry %d does not revoke batch %s", event.LogIndex, id)
+	}
+	return err == nil, err
 }
 
 // Drop writes a copy of the batch without the selected serials, and reports each to sink. The copy has the same id, and

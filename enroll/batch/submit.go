@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,12 @@ func (s *Submitter) Submit(
 		}
 		return sink.all(done.Results)
 	})
+	// The refusal of a whole transaction is not on the log, and callers give a revoked batch up for good.
+	if code, _ := reason.CodeOf(err); code == reason.BatchRevoked {
+		if revoked, err := Revoked(ctx, s.Client, f.ID()); !revoked {
+			return nil, cmp.Or(err, error(reason.New(reason.AnswerNotTrusted, "the node refuses batch %s as revoked, but shows no revocation; use another node", f.ID())))
+		}
+	}
 	if err != nil || refused.all == 0 {
 		return nil, err
 	}

@@ -29,6 +29,8 @@ func Transfers(ctx context.Context, f *File, cfg TransferConfig, sink Sink) (all
 
 func (cfg *TransferConfig) transfer(d *client.Device, _ []byte) (x change) {
 	switch {
+	case d == nil:
+		x.Code = reason.UnknownCertificate
 	case d.Status == ledger.Revoked:
 		x.Code = reason.RevokedCertificate
 	case d.Status != ledger.Good:

@@ -19,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -216,11 +215,10 @@ func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string
 	lists, err := store.Collect(ctx, s.reader, store.Single[string],
 		`SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
 	for _, earlier := range slices.Compact(slices.Sorted(strings.FieldsSeq(strings.Join(lists, " ")))) {
-		var b record.Batch
 		key, _ := ledger.ParseBatchID(earlier) // The station wrote it.
-		if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, key[:], &b); err != nil {
+		if revoked, err := batch.Revoked(ctx, c, key); err != nil {
 			return false, err
-		} else if len(b.BulkRevocations) > 0 {
+		} else if revoked {
 			return true, store.Transact(ctx, s.db, func(tx *store.Tx) error {
 				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4
 					WHERE batch = $1 AND +state = 'batched'

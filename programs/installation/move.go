@@ -30,8 +30,9 @@ const (
 
 // A Target is the ledger to which an organisation moves.
 type Target struct {
-	Nodes        []string     `cbor:"1,keyasint"`
-	Organisation ledger.OrgID `cbor:"2,keyasint"` // its id there
+	Nodes        []string      `cbor:"1,keyasint"`
+	Organisation ledger.OrgID  `cbor:"2,keyasint"` // its id there
+	Begun        ledger.Millis `cbor:"3,keyasint"` // when the owner confirmed the move
 }
 
 // ReadTarget returns the target of the move in a folder, or nil if no move has been confirmed.

@@ -240,7 +240,8 @@ func (s *Service) CopyThere(ctx context.Context) error {
 	if err := s.Drain(ctx); err != nil { // The old ledger has taken transactions after the first call.
 		return err
 	}
-	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now}
+	// The old ledger may have an activation as suspended, so only the move's admins activate a device.
+	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now, NoActivation: true}
 	if err := s.move.Copy(ctx, publisher, to.Left); err != nil {
 		return err
 	}

@@ -3,16 +3,19 @@ package operator_test
 import (
 	"crypto/x509"
 	"encoding/hex"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
@@ -22,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
@@ -217,6 +221,44 @@ func testMove(m *moveRig, many int) {
 	m.check("at the end", append(good, h["www"], h["refused"])...)
 }
 
+// A denier is a node that denies every device.
+type denier struct{}
+
+func (denier) RoundTrip(r *http.Request) (*http.Response, error) {
+	var q wire.DeviceIDs
+	if !strings.HasSuffix(r.URL.Path, "/devices") || json.NewDecoder(r.Body).Decode(&q) != nil {
+		return http.DefaultTransport.RoundTrip(r)
+	}
+	w := httptest.NewRecorder()
+	err := json.NewEncoder(w).Encode(wire.Devices{Devices: make([]wire.DeviceState, len(q.IDs))})
+	return w.Result(), err
+}
+
+// TestMoveIgnoresDeniedDevices checks that only the ledger puts a certificate on hold, and that the next run lifts the
+// hold if the device has arrived by then.
+func TestMoveIgnoresDeniedDevices(t *testing.T) {
+	m, ctx := newMoveRig(t, ""), t.Context()
+	_, cell := m.device("ACME-1")
+	cfg := m.frozen(true)
+	cfg.Destination.Ledger = testkit.Must(client.New(client.Config{
+		Nodes: m.new.Nodes, Policy: testkit.Must(input.ReadPolicy(m.new.Policy)), HTTP: &http.Client{Transport: denier{}},
+	}))
+	m.restart(cfg)
+	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.CopyThere(ctx)))
+	if len(m.left) != 1 {
+		t.Fatalf("without its device, the move has left %q behind", m.left)
+	}
+	m.left = nil
+	testkit.Check(t, errors.Join(moving.Devices(ctx, m.movingConfig()), m.s.CopyThere(ctx)))
+	if got := m.status(m.new, cell); got != ledger.Good || m.left != nil {
+		t.Errorf("the certificate is %s, and the move has left %q behind", got, m.left)
+	}
+	m.stop()
+	testkit.Check(t, operator.Switch(ctx, m.frozen(true)))
+	m.restart(m.moved())
+	m.check("after the move", cell)
+}
+
 // checkFrozen checks that a frozen service tells its clients to come back later.
 func (m *moveRig) checkFrozen(identity, system holder) {
 	_, err := m.enrol(identity)
@@ -285,27 +327,28 @@ func TestGiveUpMove(t *testing.T) {
 func TestMoveWithoutDevices(t *testing.T) {
 	m, ctx := newMoveRig(t, ""), t.Context()
 	identities, issued := map[string]holder{}, map[string]holder{}
-	for i, name := range []string{"good", "revoked", "suspended", "revoked later", "denied"} {
+	for i, name := range []string{"good", "revoked", "suspended", "revoked later"} {
 		identities[name], issued[name] = m.device(fmt.Sprint("ACME-", i))
 	}
+	// The new ledger refuses this certificate for its name, before it looks at the device.
+	elsewhere := m.cfg
+	elsewhere.CA.DeviceDomain = "devices.left.example"
+	m.restart(&elsewhere)
+	identities["refused"], issued["refused"] = m.device("ACME-9")
 	advance := func(name string, action ledger.Action, crlReason uint64) {
 		m.operate(m.new, ledger.OpAdvanceStatus, ledger.AdvanceStatus{Owner: m.to, Action: action, Reason: crlReason,
 			Scope: ledger.ScopeKey, Target: ledger.Sum(identities[name].RawSubjectPublicKeyInfo)})
 	}
 	m.restart(m.frozen(true))
 	advance("revoked", ledger.Revoke, keyCompromise)
+	advance("refused", ledger.Revoke, keyCompromise)
 	advance("suspended", ledger.Suspend, ledger.CertificateHold)
 	devices := m.movingConfig()
 	testkit.Check(t, errors.Join(m.s.Drain(ctx), moving.Statuses(ctx, devices), m.s.RegisterThere(ctx),
 		moving.Devices(ctx, devices)))
 	m.change(m.new, identities["revoked later"].Certificate, ledger.Revoke, affiliationChanged)
-
-	// The service looks in vain for a device that is there, as if the nodes denied it.
-	denied := testkit.Must(m.old.Client.DeviceOf(ctx, identities["denied"].Raw)).ID
-	testkit.Must(m.s.Env.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id, new_id) VALUES ($1, $1)`,
-		hex.EncodeToString(denied[:])))
 	testkit.Check(t, m.s.CopyThere(ctx))
-	held := []holder{issued["revoked"], issued["suspended"], issued["revoked later"], issued["denied"]}
+	held := []holder{issued["revoked"], issued["suspended"], issued["revoked later"], issued["refused"]}
 	for _, h := range held {
 		m.listed[h.Certificate] = ledger.CertificateHold
 	}
@@ -318,7 +361,7 @@ func TestMoveWithoutDevices(t *testing.T) {
 		_, err := m.enrol(h)
 		wantCode(t, "a renewal", err, reason.ClientSuspended)
 	}
-	m.check("after the move", issued["good"], testkit.Must(m.enrol(identities["denied"])))
+	m.check("after the move", issued["good"])
 }
 
 // TestMoveKeepsKeyTerms checks that the service key gets no more on the new ledger than it had on the old one.

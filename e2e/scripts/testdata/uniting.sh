@@ -65,6 +65,26 @@ new_key own-ca
 openssl req -x509 -key own-ca.key -subj '/CN=Own CA' -addext keyUsage=critical,keyCertSign,cRLSign -out own-ca.pem
 quorate org ca register --key own-ca.key --namespace dns:beta.example $ADMIN own-ca.pem
 quorate backup before.zip --config beta/quorate.json
+# gateway NODE POLICY starts a gateway, and admits SERIAL STATUS checks its answer for a device.
+gateway() {
+	jq -n --arg node $1 --arg policy $2 '{nodes: [$node], policy: $policy, state: "gateway-state",
+		rules: [{vendors: ["beta"]}], forward_auth: {listen: "127.0.0.1:8470", format: "rfc9440"}}' >gateway.json
+	quorate gateway --config gateway.json >gateway.log 2>&1 &
+	gateway=$!
+}
+admits() {
+	curl -si http://127.0.0.1:8470 -H "Client-Cert: :$(openssl x509 -in shipped/$1.pem -outform DER | base64 -w0):" |
+		grep "^HTTP/1.1 $2"
+}
+gateway http://127.0.0.1:8440 beta/state/policy
+eventually admits BETA-0001 200
+kill $gateway
+wait $gateway
+
+# A new folder would know none of the revocations, so join warns an organisation that it has a context for.
+cp -a home home-again
+QUORATE_CONFIG=$PWD/home-again/config.json quorate join again --org beta --vendor --namespace serial:AGAIN- $THERE 2>again.out
+grep 'run quorate join on its existing folder' again.out
 
 # A refusal changes nothing, and so does an application that its owner gives up.
 corp org update --add dns:units.beta.example --signer corp/offline/governance.key
@@ -92,6 +112,8 @@ fails 'cannot-move.*already registered the key' quorate join beta
 quorate org key revoke $AT_CORP $ADMIN --yes early.pub
 quorate join beta | grep 'Stop the daemon'
 stop
+mkdir second # a further instance, which shares the database
+cp -a beta/state second
 fails 'cannot-move.*Own CA.*must sign again' quorate join beta --yes
 JOIN="quorate join beta --yes --signer own-ca.key"
 python3 -c 'import fcntl, os, sys
@@ -118,10 +140,35 @@ if [ -n "${KILLS-}" ]; then
 		for file in stolen.pem shipped/BETA-000{2,3,4}.pem; do fails '' corp cert status $file; done
 	done
 else
-	$JOIN | grep 'has moved'
+	$JOIN --node http://localhost:8450 | grep 'has moved' # The owner can choose another node.
+	grep localhost:8450 beta/quorate.json
 fi
 test ! -e beta/moving -a ! -e beta/state/node
+
+# These steps follow the guide's table "What has changed".
+rm -rf second/state/node second/state/renewed-policy*
+cp beta/state/policy second/state
+jq --arg file $PWD/beta/state/service.db '.database = $file' beta/quorate.json >second/quorate.json
+serve second/quorate.json
+eventually listed stolen.pem
+issue second
+verdict second.pem good corp
+stop
 serve beta/quorate.json
+rm -r gateway-state
+gateway http://127.0.0.1:8450 beta/state/policy
+eventually admits BETA-0001 200
+admits BETA-0002 403
+kill $gateway
+QUORATE_CONFIG=$PWD/replica-home/config.json quorate join replica --replica --port 8440 $THERE
+quorate serve --config replica/quorate.json >replica.log 2>&1 &
+replica=$!
+device_ocsp() {
+	openssl ocsp -issuer $1 -cert $1 -VAfile replica/state/node/responder.pem -url http://127.0.0.1:8440/ocsp | grep "$1: $2"
+}
+eventually device_ocsp shipped/BETA-0002.pem revoked
+device_ocsp shipped/BETA-0001.pem good
+kill $replica
 
 verdict shipped/BETA-0001.pem good corp
 verdict shipped/BETA-0002.pem revoked corp

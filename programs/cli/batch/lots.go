@@ -16,7 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/progress"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // listing holds the flags that name serials.
@@ -169,21 +168,21 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
 	return a.with(r, path, "revoked", len(only), func(f *batch.File, s *signing.Session, r *report) error {
 		s.Ask("This revokes the certificates above permanently.")
+		owner, err := s.Organisation(f.Organisation())
+		if err != nil {
+			return err
+		}
 		var planned [][]byte
-		cfg := batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Send: collect(&planned)}
+		cfg := batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Owner: owner.ID, Send: collect(&planned)}
 		switch {
 		case a.dryRun:
 			return batch.Recall(s.Ctx, f, cfg, r.add)
 		case s.Offering():
 			r.success = "offered"
-			owner, err := s.Organisation(f.Organisation())
-			if err == nil {
-				err = batch.Recall(s.Ctx, f, cfg, r.add)
-			}
-			if err != nil {
+			if err := batch.Recall(s.Ctx, f, cfg, r.add); err != nil {
 				return err
 			}
-			return writeOffer(s, r, planned, owner.ID)
+			return offerRecall(s, r, planned, owner.ID)
 		case s.WillAsk(): // A first pass finds all the revocations, so that one review covers them.
 			if err := batch.Recall(s.Ctx, f, cfg, func(batch.Result) error { return nil }); err != nil {
 				return err
@@ -199,8 +198,24 @@ func (a *approving) recall(r *report, path string, only batch.Selection, why uin
 	})
 }
 
-// recallAll revokes a batch in bulk. If f is not nil, it also revokes the certificates of that file which were
-// published outside the batch, as a device can do with its own CA-issued certificate.
+// offerRecall writes the offer of a recall. An offer has one effect, so it takes the revocations in advance only if
+// there are no others.
+func offerRecall(s *signing.Session, r *report, bodies [][]byte, owner ledger.OrgID) error {
+	published := slices.DeleteFunc(slices.Clone(bodies), func(body []byte) bool {
+		op, _, _ := ledger.ParseBody(body)
+		return op == ledger.OpAdvanceStatus
+	})
+	if len(published) == 0 || len(published) == len(bodies) {
+		return writeOffer(s, r, bodies, owner)
+	}
+	if err := writeOffer(s, r, published, owner); err != signing.Offered {
+		return err
+	}
+	return fmt.Errorf("the offer lacks %s that nobody has published; submit it, and then run this command again for them",
+		cli.Count(len(bodies)-len(published), "certificate"))
+}
+
+// recallAll revokes a batch in bulk. If f is not nil, it then fails if that misses a certificate of the file.
 func (a *approving) recallAll(r *report, f *batch.File, id ledger.BatchID, why uint64) error {
 	s, err := a.Open(r.cmd)
 	if err != nil {
@@ -222,43 +237,30 @@ func (a *approving) recallAll(r *report, f *batch.File, id ledger.BatchID, why u
 	if f == nil || err != nil && err != signing.Offered {
 		return err
 	}
-	cfg := batch.RecallConfig{Client: s.Client, Reason: why, Outside: &id, Owner: owner}
-	if err := recallOutside(s, r, f, cfg); err != nil {
-		return fmt.Errorf("the revocation of batch %s is signed, but it misses what was published outside the batch; revoke those serials with --csv or --range: %w", id, err)
+	if err := reportMissed(s, r, f, owner, id); err != nil {
+		return fmt.Errorf("the revocation of batch %s is signed, but %w", id, err)
 	}
 	return err
 }
 
-// recallOutside revokes the certificates that were published outside their batch. An offer cannot mix those revocations
-// with that of the batch, so with --offer it fails if there are any.
-func recallOutside(s *signing.Session, r *report, f *batch.File, cfg batch.RecallConfig) error {
-	var bodies [][]byte
-	bar := progress.New(r.cmd.ErrOrStderr(), f.Len())
-	cfg.Send = collect(&bodies)
-	err := batch.Recall(s.Ctx, f, cfg, func(batch.Result) error { bar.Add(1); return nil })
-	if bar.Stop(); err != nil || len(bodies) == 0 {
-		return err
-	}
-	outside := cli.Count(len(bodies), "certificate") + " published outside the batch"
-	if s.Offering() {
-		return fmt.Errorf("the offer lacks %s", outside)
-	}
-	s.Ask("The file also has %s. This revokes them permanently.", outside)
-	if err := s.ApproveAll(bodies); err != nil {
-		return err
-	}
-	for part := range slices.Chunk(bodies, ledger.OperationsFor(len(s.Keys))) {
-		verdicts, err := s.Transact(part, ledger.EachAlone)
-		if err != nil {
-			return err
+// reportMissed prints the certificates of a file that the revocation of its batch misses, and fails if there are any.
+func reportMissed(s *signing.Session, r *report, f *batch.File, owner ledger.OrgID, id ledger.BatchID) error {
+	missed, bar := 0, progress.New(r.cmd.ErrOrStderr(), f.Len())
+	err := batch.Missed(s.Ctx, f, s.Client, owner, id, func(res batch.Result) error {
+		if bar.Add(1); res.Code.OK() {
+			return nil
 		}
-		for _, v := range verdicts {
-			if v.Code != reason.Accepted && v.Code != reason.AlreadyRevoked {
-				return reason.New(v.Code, "")
-			}
+		if missed++; missed <= maxShown {
+			bar.Interrupt(func() { cli.PrintLine(r.cmd.ErrOrStderr(), "missed  %s  %s", res.Serial, res.Detail) })
 		}
+		return nil
+	})
+	if bar.Stop(); err != nil {
+		return fmt.Errorf("the search for certificates that it misses has failed: %w", err)
 	}
-	r.result.Add("revoked  %s", outside)
+	if missed > 0 {
+		return fmt.Errorf("it misses %s of the file; check that they belong to this lot, and revoke their serials with --csv or --range", cli.Count(missed, "certificate"))
+	}
 	return nil
 }
 

@@ -231,12 +231,13 @@ longer be submitted. This cannot be undone. The organisation's admins sign, or a
 Name the batch by its file or its id. "quorate cert history" shows the batch id of any of its certificates. If your
 organisation has moved here from another ledger, the file and the id from before the move still work.
 
-With the file, the command then also revokes those of its certificates that the organisation has published outside the
-batch. It looks up every certificate for that, which takes a while for a large batch. An offer cannot include
-them, so with --offer the command only says how many there are.
+With the file, the command then looks up every certificate, and fails if the revocation misses one. It misses those that
+were published outside the batch, and unpublished CA-issued ones, which their devices can still publish. Check them, and
+revoke them by their serials.
 
-With --csv or --range, only those serials are revoked, and the command needs the batch file. A serial that is not in the
-batch or not published is reported, and the exit code is then 1. You can interrupt the command and run it again.`,
+With --csv or --range, only those serials are revoked, and the command needs the batch file. A certificate that is not
+published is revoked in advance. A serial that is not in the batch is reported, and the exit code is then 1. You can
+interrupt the command and run it again.`,
 		Example: "  quorate batch revoke --signer admin-1.key --signer admin-2.key lot.batch",
 		Args:    cobra.ExactArgs(1),
 	}

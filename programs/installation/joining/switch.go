@@ -101,6 +101,11 @@ func Move(ctx context.Context, cfg MoveConfig) (_ *MoveStatus, err error) {
 		if err := m.decide(); err != nil || m.target == nil {
 			return &m.MoveStatus, err
 		}
+	} else if len(cfg.Nodes) > 0 { // A node that lies can stop the move, so the owner must be able to leave it.
+		m.target.Nodes = cfg.Nodes
+		if err := m.saveTarget(); err != nil {
+			return nil, err
+		}
 	}
 	if !has(m.Dir, installation.NextConfig) && !has(m.Dir, recordFile) {
 		if err := m.copy(); err != nil || m.DaemonRuns {
@@ -145,10 +150,16 @@ func (m *move) decide() error {
 		if err := m.agree(o); err != nil {
 			return err
 		}
-		m.Status, m.target = nil, &installation.Target{Nodes: status.nodes, Organisation: there.ID}
-		// A node's URL may have a password.
-		return durable.WriteFile(in(m.Dir, installation.TargetFile), ledger.Encode(m.target), 0o600)
+		m.Status, m.target = nil, &installation.Target{
+			Nodes: status.nodes, Organisation: there.ID, Begun: ledger.MillisOf(time.Now()),
+		}
+		return m.saveTarget()
 	})
+}
+
+// saveTarget writes m.target. Only the owner can read the file, because a node's URL may have a password.
+func (m *move) saveTarget() error {
+	return durable.WriteFile(in(m.Dir, installation.TargetFile), ledger.Encode(m.target), 0o600)
 }
 
 // agree checks that this process has all that the move needs, and asks the owner all its questions.
@@ -365,11 +376,7 @@ func (m *move) switchFolder() error {
 			}
 		}
 	}
-	begun, err := os.Stat(in(m.Dir, installation.TargetFile))
-	if err != nil {
-		return err
-	}
-	m.Done, m.Stopped, m.Nodes = true, time.Since(begun.ModTime()), m.target.Nodes
+	m.Done, m.Stopped, m.Nodes = true, time.Since(m.target.Begun.Time()), m.target.Nodes
 	m.LineKeys, _ = filepath.Glob(in(m.Dir, installation.OfflineDir+"/line*.key"))
 	// The target goes last, because it shows that the move has come this far.
 	if err := os.RemoveAll(m.pending(installation.StateDir)); err != nil {

@@ -107,10 +107,11 @@ func (m *move) registerCAs(ctx context.Context) error {
 			return fmt.Errorf("reading the registration of %s: %w", caName(ca), cmp.Or(err, record.ErrBadRecord))
 		}
 		m.caCertificates[id] = op.Certificate
-		if !m.old.caMoves(ca, m.Now()) || m.there.cas[id] != nil {
+		// The service has registered its own CAs. Every other one is sent in each run, whatever the node reports.
+		key := m.key(ca.Key)
+		if !m.old.caMoves(ca, m.Now()) || key == nil && m.there.cas[id] != nil {
 			continue
 		}
-		key := m.key(ca.Key)
 		if key == nil {
 			return reason.New(reason.NotAuthorised, "%s must sign again; give its key with --signer", caName(ca))
 		}

@@ -147,7 +147,7 @@ func (m *move) publishLots(ctx context.Context) error {
 	return g.Wait()
 }
 
-// publishLot submits a lot's new batch file. It first writes that, unless an earlier run has done so with the same key.
+// publishLot submits a lot's new batch file. It first writes that, unless an earlier run has done so.
 func (m *move) publishLot(ctx context.Context, l *lot, key *lineKey) error {
 	path := filepath.Join(m.Dir, l.name)
 	_, err := os.Stat(path + ".batch")
@@ -166,14 +166,10 @@ func (m *move) publishLot(ctx context.Context, l *lot, key *lineKey) error {
 	if err != nil {
 		return err
 	}
-	if f.LineKey() != key.KeyID() { // The successor has expired since that run.
-		if err := cmp.Or(m.keepRecall(ctx, f), os.RemoveAll(path+".receipts")); err != nil {
-			return err
-		}
-		if err := cmp.Or(file.Close(), os.Remove(file.Name())); err != nil {
-			return err
-		}
-		return m.publishLot(ctx, l, key)
+	// A new batch has another id, so it would undo a recall of this one. Only the owner knows for certain whether there
+	// was one, because a node can hide it.
+	if f.LineKey() != key.KeyID() {
+		return reason.New(reason.LineKeyNotActive, "the key that signed %s.batch has expired; if you have recalled this lot during the move, revoke all its serials with quorate batch revoke --csv; then delete that file and %[1]s.receipts", path)
 	}
 	f.AllowUnreadable = true // The owner has decided that when it first published them.
 	submitter := batch.Submitter{Client: m.New, Uploader: key.Signer, Now: m.Now}
@@ -259,17 +255,6 @@ func (m *move) published(l *lot, r batch.Result) error {
 	m.finished++
 	m.Progress(m.finished, m.total)
 	return nil
-}
-
-// keepRecall finishes the recall of a batch that is about to be replaced, if there is one. The next batch has another
-// id, and would otherwise publish the rest of the lot as good.
-func (m *move) keepRecall(ctx context.Context, f *batch.File) error {
-	var b record.Batch
-	id := f.ID()
-	if _, err := record.GetterOf(ctx, m.New).Into(record.KindBatch, id[:], &b); err != nil || b.BulkRevocations == nil {
-		return err
-	}
-	return m.finishRecall(ctx, f)
 }
 
 // finishRecall revokes the certificates of a lot that its owner has recalled on the new ledger during the move. The

@@ -31,6 +31,16 @@ func (s *side) recall(l *lot) reason.Code {
 	return s.revokeInBulk(ledger.ScopeBatch, id[:], 0).Code
 }
 
+// recallSerials revokes certificates of a lot one by one. A nil selection has all of them.
+func (s *side) recallSerials(l *lot, only batch.Selection) {
+	send := func(bodies [][]byte) ([]ledger.Verdict, error) {
+		result, err := s.Client.Operate(s.t.Context(), bodies, ledger.EachAlone, time.Now(), s.admins...)
+		return result.Verdicts, err
+	}
+	cfg := batch.RecallConfig{Client: s.Client, Only: only, Owner: s.org, Send: send}
+	testkit.Check(s.t, batch.Recall(s.t.Context(), l.File, cfg, func(batch.Result) error { return nil }))
+}
+
 func TestOldLotAfterTheMove(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	line := old.addLineKey(ledger.OwnerQuota)
@@ -56,14 +66,7 @@ func TestOldLotAfterTheMove(t *testing.T) {
 	if err := there.submit(l, line); err == nil || !strings.Contains(err.Error(), "this lot has moved here") {
 		t.Errorf("submitting the old batch: %v", err)
 	}
-	testkit.Check(t, batch.Recall(t.Context(), l.File, batch.RecallConfig{
-		Client: there.Client,
-		Only:   batch.Selection{"ACME-A-0": false},
-		Send: func(bodies [][]byte) ([]ledger.Verdict, error) {
-			result, err := there.Client.Operate(t.Context(), bodies, ledger.EachAlone, time.Now(), there.admins...)
-			return result.Verdicts, err
-		},
-	}, func(batch.Result) error { return nil }))
+	there.recallSerials(l, batch.Selection{"ACME-A-0": false})
 	there.want(ledger.Revoked, l.certificates[0])
 	there.want(ledger.Good, l.certificates[1:]...)
 

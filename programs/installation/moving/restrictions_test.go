@@ -3,8 +3,13 @@ package moving_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -60,7 +67,7 @@ func (l liar) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-func (s *side) through(l liar) *client.Client {
+func (s *side) through(l http.RoundTripper) *client.Client {
 	return testkit.Must(client.New(client.Config{
 		Nodes: s.Nodes, Policy: testkit.Must(input.ReadPolicy(s.Policy)), HTTP: &http.Client{Transport: l},
 	}))
@@ -123,7 +130,7 @@ func TestRevokedActivationsMove(t *testing.T) {
 	old.revokeInBulk(ledger.ScopeCA, id[:], testkit.Must(old.Client.Head(t.Context())).Size)
 
 	m := newMover(old, there)
-	m.New = there.through(denyDevices)
+	m.New = there.through(liar(denyDevices))
 	if err := m.run(t.Context()); err == nil || !strings.Contains(err.Error(), "denies that the device is published") {
 		t.Fatalf("with a node that denies the devices, the move returned %v", err)
 	}
@@ -166,6 +173,54 @@ func TestRevokingASuccessorReachesItsLots(t *testing.T) {
 	there.want(ledger.Revoked, l.certificates...)
 }
 
+// A denouncer is a node that refuses every batch as revoked.
+type denouncer struct{}
+
+func (denouncer) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.GetBody != nil && bytes.Contains(testkit.Must(io.ReadAll(testkit.Must(r.GetBody()))), []byte("ACME-A-0")) {
+		w := httptest.NewRecorder()
+		problem.Write(w, reason.New(reason.BatchRevoked, ""))
+		return w.Result(), nil
+	}
+	return http.DefaultTransport.RoundTrip(r)
+}
+
+func TestNodeCannotInventARecall(t *testing.T) {
+	old, there := startSide(t, 100), startSide(t, 100)
+	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), nil, "ACME-A", 2)
+	m := newMover(old, there)
+	m.New = there.through(denouncer{})
+	if err := m.run(t.Context()); err == nil || !strings.Contains(err.Error(), "shows no revocation") {
+		t.Fatalf("with a node that invents a recall, the move returned %v", err)
+	}
+	m.New = there.Client
+	testkit.Check(t, m.run(t.Context()))
+	there.want(ledger.Good, l.certificates...)
+}
+
+func TestRecallReachesUnpublishedCertificates(t *testing.T) {
+	old, there, factory := startSide(t, 100), startSide(t, 100), newAuthority("factory")
+	old.register(factory)
+	there.register(factory)
+	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), factory, "ACME-A", 3)
+	early, late, spared := l.certificates[0], l.certificates[1], l.certificates[2]
+	there.must(ledger.OpPublish, early.publication(), early.key)
+	var missed []reason.Code
+	testkit.Check(t, batch.Missed(t.Context(), l.File, there.Client, there.org, l.ID(), func(r batch.Result) error {
+		missed = append(missed, r.Code)
+		return nil
+	}))
+	want := []reason.Code{reason.NotInBatch, reason.UnknownCertificate, reason.UnknownCertificate}
+	if !slices.Equal(missed, want) {
+		t.Errorf("the revocation of the batch misses %v, want %v", missed, want)
+	}
+	there.recallSerials(l, batch.Selection{early.serial: false, late.serial: false})
+	there.must(ledger.OpPublish, late.publication(), late.key)
+	there.must(ledger.OpPublish, spared.publication(), spared.key)
+	there.want(ledger.Revoked, early, late)
+	there.want(ledger.Good, spared)
+}
+
 func TestSuccessorExpiresDuringTheMove(t *testing.T) {
 	for _, want := range []ledger.Status{ledger.Good, ledger.Revoked} {
 		t.Run(want.String(), func(t *testing.T) { moveAcrossExpiry(t, want) })
@@ -185,6 +240,15 @@ func moveAcrossExpiry(t *testing.T, want ledger.Status) {
 		there.recall(l)
 	}
 	m.Now = func() time.Time { return expires }
+	if code, _ := reason.CodeOf(m.run(t.Context())); code != reason.LineKeyNotActive {
+		t.Fatalf("after the successor's expiry, the move got %s", code)
+	}
+	// The owner does what the error says.
+	if want == ledger.Revoked {
+		there.recallSerials(l, nil)
+	}
+	path := filepath.Join(m.Dir, l.ID().String())
+	testkit.Check(t, errors.Join(os.Remove(path+".batch"), os.Remove(path+".receipts")))
 	testkit.Check(t, m.run(t.Context()))
 	there.want(want, l.certificates...)
 	if !m.listed("recall " + l.ID().String() + ".batch instead") {
