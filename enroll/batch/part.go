@@ -236,7 +236,8 @@ func revokeInAdvance(der []byte, cfg RecallConfig) change {
 		return change{Result: Result{Code: reason.UnreadableItem}}
 	}
 	return change{Result{Detail: "not published"}, ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
-		Owner: cfg.Owner, Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: cert.TBSHash, Reason: cfg.Reason,
+		Owner: cfg.Owner, Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: cert.TBSHash,
+		Reason: cfg.Reason,
 	})}
 }
 

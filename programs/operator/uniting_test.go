@@ -241,7 +241,8 @@ func TestMoveIgnoresDeniedDevices(t *testing.T) {
 	_, cell := m.device("ACME-1")
 	cfg := m.frozen(true)
 	cfg.Destination.Ledger = testkit.Must(client.New(client.Config{
-		Nodes: m.new.Nodes, Policy: testkit.Must(input.ReadPolicy(m.new.Policy)), HTTP: &http.Client{Transport: denier{}},
+		Nodes: m.new.Nodes, Policy: testkit.Must(input.ReadPolicy(m.new.Policy)),
+		HTTP: &http.Client{Transport: denier{}},
 	}))
 	m.restart(cfg)
 	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.CopyThere(ctx)))

@@ -160,7 +160,9 @@ gateway http://127.0.0.1:8450 beta/state/policy
 eventually admits BETA-0001 200
 admits BETA-0002 403
 kill $gateway
-QUORATE_CONFIG=$PWD/replica-home/config.json quorate join replica --replica --port 8440 $THERE
+QUORATE_CONFIG=$PWD/replica-home/config.json quorate join replica --replica --port 8480 $THERE
+jq '.node.listen = "127.0.0.1:8440"' replica/quorate.json >edited.json
+mv edited.json replica/quorate.json
 quorate serve --config replica/quorate.json >replica.log 2>&1 &
 replica=$!
 device_ocsp() {
