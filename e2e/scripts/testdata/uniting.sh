@@ -163,7 +163,7 @@ kill $gateway
 QUORATE_CONFIG=$PWD/replica-home/config.json quorate join replica --replica --port 8480 $THERE
 jq '.node.listen = "127.0.0.1:8440"' replica/quorate.json >edited.json
 mv edited.json replica/quorate.json
-quorate serve --config replica/quorate.json >replica.log 2>&1 &
+command quorate serve --config replica/quorate.json >replica.log 2>&1 &
 replica=$!
 device_ocsp() {
 	openssl ocsp -issuer $1 -cert $1 -VAfile replica/state/node/responder.pem -url http://127.0.0.1:8440/ocsp | grep "$1: $2"
