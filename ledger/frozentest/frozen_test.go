@@ -20,7 +20,8 @@ import (
 // digests has the SHA-256 of each file in testdata. Lines are only ever added, because a ledger may have executed
 // blocks like those of any file.
 var digests = map[string]string{
-	"01-first.zst": "ac8612a6c6d1b18ac69c89e5ac32fa53f3e6683f8eca6ea63ccc952119dc0f5f",
+	"01-first.zst":           "ac8612a6c6d1b18ac69c89e5ac32fa53f3e6683f8eca6ea63ccc952119dc0f5f",
+	"02-facts-and-names.zst": "0dc6abf0c920a23ca27a9916bd99ad0810330f3b3c0d1b1573c394e6eb3bbad6",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
