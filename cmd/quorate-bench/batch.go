@@ -148,12 +148,10 @@ func (b *batchBench) run() (figures, error) {
 func (b *batchBench) make(r *batchFigures) error {
 	b.logf("making %s", cli.Count(b.count, "device"))
 	before, err1 := b.perSecond(bareCertificate)
-	made, err2 := b.step("batch", "new", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", 1, b.count),
-		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path("lot.batch"),
-		"--key-archive", b.path("keys.tar"))
+	made, err2 := b.newBatch("lot", 1, b.count)
 	after, err3 := b.perSecond(bareCertificate)
 	raw, err4 := b.perSecond(bareSignature)
-	if err := errors.Join(err1, err2, err3, err4, os.Remove(b.path("keys.tar"))); err != nil {
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return err
 	}
 	r.MakePerSecond, r.MakePeakMiB, r.BarePerSecond, r.ECDSAPerSecond = float64(b.count)/made.Seconds, made.MiB,
@@ -162,6 +160,22 @@ func (b *batchBench) make(r *batchFigures) error {
 	checked, err := b.step("batch", "check", b.path("lot.batch"))
 	r.CheckPerSecond, r.CheckPeakMiB = float64(b.count)/checked.Seconds, checked.MiB
 	return err
+}
+
+// newBatch runs "quorate batch new" for n devices from the number first on, and writes the file name.batch.
+func (b *bench) newBatch(name string, first, n int) (cost, error) {
+	made, err := b.step("batch", "new", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", first, first+n-1),
+		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path(name+".batch"),
+		"--key-archive", b.path("keys.tar"))
+	return made, errors.Join(err, os.Remove(b.path("keys.tar")))
+}
+
+// submitBatch runs "quorate batch submit" for a batch from newBatch.
+func (b *bench) submitBatch(name string, nodes ...string) (cost, error) {
+	return b.step("batch", "submit", "--node", strings.Join(nodes, ","),
+		"--policy", b.path("consortium", bootstrap.PolicyName),
+		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path(name+".csv"),
+		b.path(name+".batch"))
 }
 
 // perSecond runs work on all cores, and returns how often it ran in a second.
@@ -204,10 +218,7 @@ func (b *batchBench) upload(r *batchFigures) error {
 		return err
 	}
 	b.logf("submitting the batch")
-	submitted, err := b.step("batch", "submit", "--node", strings.Join(b.urls(), ","),
-		"--policy", b.path("consortium", bootstrap.PolicyName),
-		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path("report.csv"),
-		b.path("lot.batch"))
+	submitted, err := b.submitBatch("lot", b.urls()...)
 	if err != nil {
 		return err
 	}
@@ -234,7 +245,7 @@ func diskBytes(path string) (n int64) {
 type cost struct{ Seconds, MiB float64 }
 
 // step runs this program's hidden command "step" in a new process, so that its memory is measured alone.
-func (b *batchBench) step(args ...string) (c cost, err error) {
+func (b *bench) step(args ...string) (c cost, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return c, err

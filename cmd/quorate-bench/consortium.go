@@ -125,10 +125,18 @@ func (b *bench) establish() (err error) {
 	if b.running, err = b.consortium.Start(b.ctx, "127.0.0.1:0"); err != nil {
 		return err
 	}
+	if err := b.connect(); err != nil {
+		return errors.Join(err, member.StopAll(b.running))
+	}
+	return nil
+}
+
+// connect creates a client for each running member.
+func (b *bench) connect() error {
 	for _, m := range b.running {
 		c, err := client.New(client.Config{Nodes: []string{m.URL}, Policy: b.consortium.Set.Policy(0)})
 		if err != nil {
-			return errors.Join(err, member.StopAll(b.running))
+			return err
 		}
 		b.clients = append(b.clients, c)
 	}
@@ -276,9 +284,14 @@ func (b *bench) submit(at int, raw []byte) (ledger.Result, error) {
 }
 
 // submitExpecting is like submit, but demands the given verdict for each operation.
-func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (res ledger.Result, _ error) {
+func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (ledger.Result, error) {
+	return b.submitWith(b.clients[at%len(b.clients)], want, raw)
+}
+
+// submitWith is like submitExpecting, with the given client.
+func (b *bench) submitWith(c *client.Client, want reason.Code, raw []byte) (res ledger.Result, _ error) {
 	err := poll(b.ctx, 10*time.Millisecond, func() (done bool, err error) {
-		res, err = b.clients[at%len(b.clients)].Submit(b.ctx, raw)
+		res, err = c.Submit(b.ctx, raw)
 		if errors.Is(err, ledger.ErrBusy) {
 			return false, nil
 		}

@@ -195,7 +195,7 @@ func (b *publishBench) postQuantum(r *publishFigures) error {
 // latency alternates between one bare Raft commit and one publication on the idle consortium. It also times the
 // verification of each receipt.
 func (b *publishBench) latency(r *publishFigures) error {
-	bare, err := order.NewBaseline(b.path("raft"), b.members)
+	bare, err := order.NewBaseline(b.path("raft"), b.members, nil)
 	if err != nil {
 		return err
 	}
@@ -217,11 +217,7 @@ func (b *publishBench) latency(r *publishFigures) error {
 		}
 		commit := time.Since(begin)
 		begin = time.Now()
-		res, err := b.submit(i, raw)
-		if err != nil {
-			return err
-		}
-		receipt, err := b.clients[i%len(b.clients)].Receipt(b.ctx, res.Verdicts[0].LogIndex)
+		res, receipt, err := b.submitForReceipt(b.clients[i%len(b.clients)], raw)
 		if err != nil {
 			return err
 		}

@@ -108,7 +108,7 @@ func (b *revokeBench) run() (_ figures, err error) {
 	if err != nil {
 		return nil, err
 	}
-	bare, err := order.NewBaseline(b.path("raft"), b.members)
+	bare, err := order.NewBaseline(b.path("raft"), b.members, nil)
 	if err != nil {
 		return nil, err
 	}

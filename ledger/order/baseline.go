@@ -22,16 +22,17 @@ type Baseline struct {
 	leader *raft.Raft
 }
 
-// NewBaseline starts n voters with their data under dir, and waits until one is the leader.
-func NewBaseline(dir string, n int) (*Baseline, error) {
+// NewBaseline starts n voters with their data under dir, and waits until one is the leader. If via is not nil, it
+// returns the address of a proxy through which the others reach the voter at an address.
+func NewBaseline(dir string, n int, via func(address string) (string, error)) (*Baseline, error) {
 	b := &Baseline{}
-	if err := b.start(dir, n); err != nil {
+	if err := b.start(dir, n, via); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting a bare raft: %w", err), b.Close())
 	}
 	return b, nil
 }
 
-func (b *Baseline) start(dir string, n int) error {
+func (b *Baseline) start(dir string, n int, via func(string) (string, error)) error {
 	quiet := hclog.NewNullLogger()
 	var servers []raft.Server
 	var transports []*raft.NetworkTransport
@@ -40,8 +41,14 @@ func (b *Baseline) start(dir string, n int) error {
 		if err != nil {
 			return err
 		}
+		address := string(t.LocalAddr())
+		if via != nil {
+			if address, err = via(address); err != nil {
+				return err
+			}
+		}
 		transports = append(transports, t)
-		servers = append(servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i)), Address: t.LocalAddr()})
+		servers = append(servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i)), Address: raft.ServerAddress(address)})
 	}
 	for i, t := range transports {
 		c := raft.DefaultConfig()

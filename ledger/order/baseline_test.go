@@ -9,7 +9,7 @@ import (
 
 func TestBaseline(t *testing.T) {
 	testtier.Soak(t)
-	b, err := order.NewBaseline(t.TempDir(), 4)
+	b, err := order.NewBaseline(t.TempDir(), 4, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
