@@ -69,7 +69,7 @@ func readStanding(ctx context.Context, cfg *Config, store *final.Store) (*standi
 		return nil, err
 	}
 	defer v.Release()
-	st := v.State.On(tipStore{ctx, v})
+	st := v.State.On(tipStore{ctx, &tip{View: v}})
 	s := &standing{now: cfg.blockTime(st), size: st.Size(), channel: st.Channel(), applicants: st.Applicants()}
 	if s.members, err = st.Members(); err != nil {
 		return nil, err

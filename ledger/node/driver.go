@@ -186,7 +186,6 @@ func (d *driver) onTick() {
 		d.pollIfStuck()
 		d.stopIfRemoved()
 		d.wakeProposer()
-		d.flushCheckpoint() // under load the loop is never idle
 	}
 }
 
@@ -256,7 +255,8 @@ func (d *driver) updateTip() {
 	}
 	d.tipVersion = now
 	d.tips.replace(&tip{View: d.store.NewView(m.Final()), tipVersion: now,
-		executed: m.Head().Freeze(), final: m.Final().Freeze(), divergence: m.Divergence()})
+		executed: m.Head().Freeze(), final: m.Final().Freeze(), divergence: m.Divergence(),
+		read: generations[[]byte]{most: keptReads}})
 }
 
 // logTimeAhead returns how far the newest block's time is ahead of this node's clock, or 0 if that is within

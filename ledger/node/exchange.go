@@ -11,9 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// exchange sends this member's cosignatures to every peer and receives theirs. Each peer
-// has one sending goroutine and a bounded outbox that keeps the newest items. Responses carry the peer's own newest
-// cosignature, so the sender also learns the peer's progress.
+// exchange sends this member's cosignatures to every peer and receives theirs. Each peer has a bounded outbox that
+// keeps the newest items. Responses carry the peer's own newest cosignature, so the sender also learns its progress.
 type exchange struct {
 	cfg    *Config
 	tasks  *tasks
@@ -30,18 +29,25 @@ type exchange struct {
 	lastSeen map[string]time.Time // when each peer last sent a message, by this node's clock
 }
 
-// outbox holds the messages that one peer has not yet acknowledged.
+// outbox holds the messages that one peer has not yet acknowledged. It has two lanes, because a cosignature is
+// ready half a round trip after the vote, and must not wait for the response to that vote.
 type outbox struct {
-	bundle
-	wake     chan struct{} // signals that there is something to send
+	notes    lane // cosignatures, and the empty bundles that ask for one
+	votes    lane // votes, seals and openings, which keep their order
 	stop     context.CancelFunc
 	leaving  bool // the peer is not in the newest member set
 	incoming bool // the peer is only in a member set that is not yet active
 	wants    bool // the peer wants a log sealed
 }
 
-// inboundPerPeer is the number of bundles from one peer that are processed concurrently. An honest peer sends its next
-// bundle only after a response or a timeout.
+// A lane is the part of an outbox that one goroutine sends, one bundle at a time.
+type lane struct {
+	bundle
+	wake chan struct{} // signals that there is something to send
+}
+
+// inboundPerPeer is the number of bundles from one peer that are processed concurrently. An honest peer sends the next
+// bundle of a lane only after a response or a timeout.
 const inboundPerPeer = 2
 
 const (
@@ -69,11 +75,12 @@ func (x *exchange) start(deliver func(context.Context, []commit.Input) error) {
 	}
 }
 
-// begin starts the sender for one peer. The caller must hold x.mu.
+// begin starts the senders for one peer. The caller must hold x.mu.
 func (x *exchange) begin(peer string, b *outbox) {
 	ctx, cancel := context.WithCancel(x.tasks.ctx)
 	b.stop = cancel
-	x.tasks.start(func() { x.send(ctx, peer, b) })
+	x.tasks.start(func() { x.send(ctx, peer, &b.notes) })
+	x.tasks.start(func() { x.send(ctx, peer, &b.votes) })
 }
 
 // follow creates an outbox for every other member of set. A member that has left keeps its outbox until the next
@@ -115,10 +122,11 @@ func (x *exchange) open(set *ledger.MemberSet, incoming bool) {
 		if m.Name == x.cfg.Member || x.boxes[m.Name] != nil {
 			continue
 		}
-		b := &outbox{wake: make(chan struct{}, 1), incoming: incoming}
+		b := &outbox{incoming: incoming}
+		b.notes.wake, b.votes.wake = make(chan struct{}, 1), make(chan struct{}, 1)
 		if x.own != nil {
-			b.Notes = [][]byte{x.own}
-			b.poke()
+			b.notes.Notes = [][]byte{x.own}
+			b.notes.poke()
 		}
 		if x.boxes[m.Name] = b; x.deliver != nil {
 			x.begin(m.Name, b)
@@ -126,7 +134,7 @@ func (x *exchange) open(set *ledger.MemberSet, incoming bool) {
 	}
 }
 
-// drop stops a peer's sender and removes its outbox. The caller must hold x.mu.
+// drop stops a peer's senders and removes its outbox. The caller must hold x.mu.
 func (x *exchange) drop(peer string) {
 	if stop := x.boxes[peer].stop; stop != nil {
 		stop()
@@ -147,13 +155,18 @@ func (x *exchange) release(s commit.Signed) {
 	x.broadcast(bundle{Notes: [][]byte{note}})
 }
 
-// broadcast adds o to every outbox. This member's own statements in o must already be in the signer memory.
+// broadcast adds o to every outbox. It must have either only cosignatures or none. This member's own statements in o
+// must already be in the signer memory.
 func (x *exchange) broadcast(o bundle) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, b := range x.boxes {
-		b.add(o)
-		b.poke()
+		l := &b.votes
+		if len(o.Notes) > 0 {
+			l = &b.notes
+		}
+		l.add(o)
+		l.poke()
 	}
 }
 
@@ -179,15 +192,15 @@ func (x *exchange) countReachable(set *ledger.MemberSet, now time.Time) (count i
 			count++
 		}
 		if age < 0 || age > reachableFor/3 {
-			b.poke()
+			b.notes.poke()
 		}
 	}
 	return count
 }
 
-func (b *outbox) poke() {
+func (l *lane) poke() {
 	select {
-	case b.wake <- struct{}{}:
+	case l.wake <- struct{}{}:
 	default:
 	}
 }
@@ -204,25 +217,25 @@ func (x *exchange) poll() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, b := range x.boxes {
-		if len(b.Notes) == 0 && x.own != nil {
-			b.Notes = [][]byte{x.own}
+		if len(b.notes.Notes) == 0 && x.own != nil {
+			b.notes.Notes = [][]byte{x.own}
 		}
-		b.poke()
+		b.notes.poke()
 	}
 }
 
-// send delivers one outbox until ctx ends, and retries with exponential backoff.
-func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
+// send delivers one lane until ctx ends, and retries with exponential backoff.
+func (x *exchange) send(ctx context.Context, peer string, l *lane) {
 	pause := retryMin
 	for {
 		select {
-		case <-b.wake:
+		case <-l.wake:
 		case <-ctx.Done():
 			return
 		}
 		x.mu.Lock()
-		out := b.bundle
-		b.bundle = bundle{}
+		out := l.bundle
+		l.bundle = bundle{}
 		out.Want = x.want
 		x.mu.Unlock()
 		err := x.roundTrip(ctx, peer, out)
@@ -232,10 +245,10 @@ func (x *exchange) send(ctx context.Context, peer string, b *outbox) {
 		}
 		x.cfg.Log.Debug("cannot send cosignatures to peer", "peer", peer, "err", err)
 		x.mu.Lock()
-		newer := b.bundle
-		b.bundle = out
-		b.add(newer)
-		b.poke()
+		newer := l.bundle
+		l.bundle = out
+		l.add(newer)
+		l.poke()
 		x.mu.Unlock()
 		if !sleep(ctx, pause, nil) {
 			return

@@ -145,6 +145,12 @@ func MakeBundle(notes, votes, seals, openings [][]byte, want *uint64) []byte {
 // WithOrders wraps the application that the orderer calls, so that a test can simulate a faulty leader.
 func (c *Config) WithOrders(of func(order.App) order.App) { c.orders = of }
 
+// HasVotes reports whether raw is an encoded bundle with votes.
+func HasVotes(raw []byte) bool {
+	b, err := parseBundle(raw)
+	return err == nil && len(b.Votes) > 0
+}
+
 // WithoutNotes removes the matching cosignatures from an encoded bundle.
 func WithoutNotes(raw []byte, pending func(note []byte) bool) ([]byte, error) {
 	b, err := parseBundle(raw)

@@ -197,18 +197,19 @@ func (f *factCache) warm(tx *ledger.Parsed) {
 	var wg sync.WaitGroup
 	var next atomic.Int64
 	covered := tx.Covered()
-	for range min(runtime.NumCPU(), covered) {
-		wg.Go(func() {
-			for i := next.Add(1) - 1; i < int64(covered); i = next.Add(1) - 1 {
-				digest := tx.Tx.Bodies[i]
-				x := f.Operation(digest, tx.Bodies[i])
-				f.warmCall(&tx.Tx, x.Args)
-				if x.Certificate != nil && !x.Certificate.Issued() {
-					x.SelfSigned()
-				}
+	work := func() {
+		for i := next.Add(1) - 1; i < int64(covered); i = next.Add(1) - 1 {
+			x := f.Operation(tx.Tx.Bodies[i], tx.Bodies[i])
+			f.warmCall(&tx.Tx, x.Args)
+			if x.Certificate != nil && !x.Certificate.Issued() {
+				x.SelfSigned()
 			}
-		})
+		}
 	}
+	for range min(runtime.NumCPU(), covered) - 1 { // A single operation needs no goroutine, whose stack would grow.
+		wg.Go(work)
+	}
+	work()
 	wg.Wait()
 }
 

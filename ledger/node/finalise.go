@@ -220,7 +220,20 @@ func (d *driver) publish(note []byte, st *state.State) error {
 	return cmp.Or(d.store.Publish(note, st), d.failure.cause())
 }
 
-// flushCheckpoint writes the newest checkpoint to its file. The loop calls it when idle.
+// flushCheckpoints writes each new checkpoint to its file until ctx ends. It runs beside the loop, because no block
+// needs that file.
+func (d *driver) flushCheckpoints(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := d.store.Changed()
+		d.flushCheckpoint()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// flushCheckpoint writes the newest checkpoint to its file. Any goroutine may call it.
 func (d *driver) flushCheckpoint() {
 	if d.failure.cause() != nil {
 		return

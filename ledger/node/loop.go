@@ -25,7 +25,6 @@ func newLoop() *loop {
 type loopHooks struct {
 	tick  func() // once per interval
 	after func() // after each tick and each function
-	idle  func() // when nothing waits, and at the end
 }
 
 // start starts the goroutine.
@@ -51,16 +50,7 @@ func (l *loop) serve(interval time.Duration, hooks loopHooks) {
 		case f = <-l.work:
 		case <-tick.C:
 		case <-l.quit:
-			hooks.idle()
 			return
-		default:
-			hooks.idle()
-			select {
-			case f = <-l.work:
-			case <-tick.C:
-			case <-l.quit:
-				return
-			}
 		}
 		f()
 		hooks.after()

@@ -85,6 +85,7 @@ func (m *Member) Close() error {
 	m.loop.stop()
 	m.waiters.answerAll(ledger.ErrStopping)
 	m.tasks.stop()
+	m.driver.flushCheckpoint()
 	m.tips.replace(nil)
 	return errors.Join(append(errs, m.guard.close(), m.driver.closeSigner(), m.store.Close())...)
 }

@@ -175,7 +175,8 @@ func (m *Member) loadMembers(st *state.State) error {
 func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 	// A recovering member has already asked, and a diverged one never signs.
 	known, enough := m.driver.newRecall(), m.driver.rejoins || m.driver.diverged.Load()
-	m.loop.start(m.cfg.Tick, loopHooks{tick: m.onTick, after: m.driver.updateTip, idle: m.driver.flushCheckpoint})
+	m.loop.start(m.cfg.Tick, loopHooks{tick: m.onTick, after: m.driver.updateTip})
+	m.tasks.start(func() { m.driver.flushCheckpoints(m.tasks.ctx) })
 	m.startPeers() // Members that start together must be able to answer each other.
 	if !enough {
 		if enough, err = known.ask(ctx); err != nil {

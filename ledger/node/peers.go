@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,6 +31,7 @@ type peers struct {
 	clocks          clocks
 	builds          *peerBuilds
 	heads           peerHeads
+	forwarding      sync.Map // by leader, a channel with one element for each transaction on its way
 }
 
 // wrapClient applies Config.WrapExchange to a client.
@@ -88,11 +91,21 @@ func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
 	return data, err
 }
 
+// maxForwarding is the number of transactions that a member forwards to one leader at a time. It leaves connections
+// free, so that votes and cosignatures never queue behind transactions.
+const maxForwarding = peer.MaxRequests - 8
+
 // forward implements order.RaftConfig.Forward. It returns order.ErrBusy if the leader is unreachable or temporarily
 // unable to accept the transaction.
 func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, peerPostTimeout)
 	defer cancel()
+	known, _ := p.forwarding.LoadOrStore(leader, make(chan struct{}, maxForwarding))
+	select {
+	case known.(chan struct{}) <- struct{}{}:
+		defer func() { <-known.(chan struct{}) }()
+	case <-ctx.Done(): // The request fails below.
+	}
 	_, err := p.post(ctx, leader, pathSubmit, tx, 1<<10)
 	code, ok := reason.CodeOf(err)
 	if ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted) ||

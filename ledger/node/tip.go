@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -16,7 +17,13 @@ type tip struct {
 	tipVersion
 	executed, final state.Frozen
 	divergence      error // why this member no longer signs, or nil
+
+	mu   sync.Mutex
+	read generations[[]byte] // what tipStore has cached, by the hash of the key
 }
+
+// keptReads is the number of records in each generation of a tip's cache.
+const keptReads = 1 << 10
 
 // tipVersion changes whenever the node needs a new tip.
 type tipVersion struct {
@@ -55,23 +62,40 @@ func (t *tips) acquire() (*tip, error) {
 
 // headState returns the state after the newest executed block. Its reads fail once ctx has ended.
 func (t *tip) headState(ctx context.Context) *state.State {
-	return t.executed.On(tipStore{ctx, t.View})
+	return t.executed.On(tipStore{ctx, t})
 }
 
 // finalState is like headState for the final state.
-func (t *tip) finalState(ctx context.Context) *state.State { return t.final.On(tipStore{ctx, t.View}) }
+func (t *tip) finalState(ctx context.Context) *state.State { return t.final.On(tipStore{ctx, t}) }
 
-// tipStore adapts a view to state.Store. It keeps no iterators, because they would pin tables on disk
+// tipStore adapts a tip's view to state.Store. It keeps no iterators, because they would pin tables on disk
 // for as long as the ledger is idle.
 type tipStore struct {
-	ctx  context.Context
-	view *final.View
+	ctx context.Context
+	*tip
 }
 
-// Get implements state.Store.
+// Get implements state.Store. It caches the small records of usage and of transactions, which the checks of one
+// transaction read several times.
 func (s tipStore) Get(key []byte) ([]byte, error) {
 	if err := s.ctx.Err(); err != nil {
 		return nil, err
 	}
-	return s.view.Get(key)
+	if kind := record.Kind(key[0]); kind != record.KindUsage && kind != record.KindTx {
+		return s.View.Get(key)
+	}
+	sum := ledger.Sum(key)
+	s.mu.Lock()
+	value, ok := s.read.get(sum)
+	s.mu.Unlock()
+	if ok {
+		return value, nil
+	}
+	value, err := s.View.Get(key)
+	if err == nil {
+		s.mu.Lock()
+		s.read.put(sum, value, 0)
+		s.mu.Unlock()
+	}
+	return value, err
 }

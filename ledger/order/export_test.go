@@ -25,7 +25,7 @@ const SnapshotBytes = snapshotBytes
 func Applied(r *Raft) uint64 { return r.raft.AppliedIndex() }
 
 // SetCommitTimeout sets the time after which an idle leader sends its commit index to the followers. Zero selects the
-// library's default.
+// default.
 func SetCommitTimeout(c *RaftConfig, d time.Duration) { c.commitTimeout = d }
 
 // BlockBytes is the maximum size of the transactions in a block.

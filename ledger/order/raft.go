@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ type RaftConfig struct {
 	// The default is 512. Large entries cause a snapshot sooner; see snapshotBytes.
 	Snapshot uint64
 
-	commitTimeout time.Duration // the library's CommitTimeout, which tests raise; zero keeps the library's default
+	commitTimeout time.Duration // the library's CommitTimeout, which tests raise; zero selects the default
 }
 
 // Raft is the ordering engine, based on hashicorp/raft. It tolerates crashes of fewer than half of
@@ -198,16 +199,16 @@ func (r *Raft) cancelUnlessStarted() {
 func (r *Raft) start() error {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.cfg.Self)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = r.cfg.Heartbeat, r.cfg.Heartbeat, r.cfg.Heartbeat/2
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = r.cfg.Heartbeat, r.cfg.Heartbeat, r.cfg.Heartbeat
 	c.MaxAppendEntries = maxEntries
 	c.SnapshotThreshold, c.TrailingLogs = r.cfg.Snapshot, 2*r.cfg.Snapshot // see limitTrailing
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false // Only the first Shutdown waits for the library, and Close must be that one.
 	c.NotifyCh = r.notify
-	if r.cfg.commitTimeout != 0 {
-		c.CommitTimeout = r.cfg.commitTimeout
-	}
+	// The library sends an empty message after this much silence, and a new block waits for its response. Followers
+	// need it rarely, because announceCommit tells them of each block.
+	c.CommitTimeout = cmp.Or(r.cfg.commitTimeout, min(r.cfg.Heartbeat/2, 250*time.Millisecond))
 	c.Logger = newEngineLog(r.ctx, r.cfg.Log, time.Now)
 	var err error
 	if r.cfg.Storage != nil {

@@ -210,7 +210,7 @@ type raftCluster struct {
 	sealed        uint64                     // RaftConfig.Sealed for members that start
 	requested     atomic.Bool                // RaftConfig.Requested
 	heartbeat     time.Duration              // RaftConfig.Heartbeat for members that start
-	commitTimeout time.Duration              // the library's commit timeout; 0 selects its default
+	commitTimeout time.Duration              // the library's commit timeout; 0 selects the default
 	sets          atomic.Pointer[[][]string] // the final member sets; nil means only the first
 }
 

@@ -22,6 +22,10 @@ func Of(ctx context.Context) string {
 	return ""
 }
 
+// MaxRequests is the number of concurrent requests to one member. Further ones wait. Each takes a connection, so the
+// number is well below what a member accepts.
+const MaxRequests = 40
+
 // Client returns an HTTP client for URLs of the form http://MEMBER/path, which it sends over the Exchange protocol. The
 // connection already uses TLS, so https URLs are rejected. The client uses no proxy and follows no redirects.
 //
@@ -66,9 +70,9 @@ func (n *Network) transport(proved bool) *http.Transport {
 			return nil, errors.New("use http, not https: the peer connection already uses TLS")
 		},
 		DisableCompression:     true, // no decompression, so size limits apply to what was sent
-		MaxIdleConnsPerHost:    4,
-		MaxConnsPerHost:        16, // well below maxAccepted
-		IdleConnTimeout:        time.Minute,
+		MaxIdleConnsPerHost:    MaxRequests,
+		MaxConnsPerHost:        MaxRequests,
+		IdleConnTimeout:        time.Hour, // A new connection costs two round trips.
 		MaxResponseHeaderBytes: 64 << 10,
 	}
 }
@@ -101,7 +105,7 @@ func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      30 * time.Second,
-		IdleTimeout:       2 * time.Minute, // longer than the client's, so that it never reuses a closing connection
+		IdleTimeout:       2 * time.Hour, // longer than the client's, so that it never reuses a closing connection
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(n.log.Handler(), slog.LevelWarn),
 	}

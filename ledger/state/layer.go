@@ -16,13 +16,15 @@ type layer struct {
 	filter *Filter                  // shared by all layers on the store
 	writes map[string][]byte        // by store key
 	counts map[string]*record.Usage // usage records changed by the block in progress; nil once it ends
+	before map[string]record.Usage  // usage records that the block in progress has read; nil once it ends
 }
 
 // child returns a writable layer on top of l, sized for the given number of operations.
 func (l *layer) child(operations int) *layer {
 	const each = 5 // A publication writes its own record and those of its key, device, CertID and TBS hash.
 	return &layer{parent: l, store: l.store, filter: l.filter,
-		writes: make(map[string][]byte, each*operations+8), counts: map[string]*record.Usage{}}
+		writes: make(map[string][]byte, each*operations+8), counts: map[string]*record.Usage{},
+		before: map[string]record.Usage{}}
 }
 
 // adopt takes over the writes of a child, which must not be used afterwards.

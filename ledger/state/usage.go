@@ -33,9 +33,17 @@ func (l *layer) currentUsage(endorser []byte) (record.Usage, error) {
 	return l.storedUsage(endorser)
 }
 
-// storedUsage returns a usage record as it was before the current block.
-func (l *layer) storedUsage(key []byte) (u record.Usage, err error) {
-	_, err = l.get(record.KindUsage, key, &u)
+// storedUsage returns a usage record as it was before the current block. A block reads each one from the store only
+// once, however many transactions it has of one sender.
+func (l *layer) storedUsage(key []byte) (record.Usage, error) {
+	if u, ok := l.before[string(key)]; ok {
+		return u, nil
+	}
+	var u record.Usage
+	_, err := l.get(record.KindUsage, key, &u)
+	if err == nil && l.before != nil {
+		l.before[string(key)] = u
+	}
 	return u, err
 }
 
@@ -65,7 +73,7 @@ func (l *layer) writeCounts() {
 	for key, u := range l.counts {
 		l.put(record.KindUsage, []byte(key), *u)
 	}
-	l.counts = nil
+	l.counts, l.before = nil, nil
 }
 
 // count counts one publication against the quotas of a key or an organisation.

@@ -5,12 +5,50 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"sync"
 )
 
 // InclusionProof returns the audit path of the leaf at index in the tree of the given size, from the leaf's sibling
 // upwards (RFC 6962 section 2.1.1). It does not authenticate the tiles, so the caller should check the result with
 // [VerifyInclusion].
 func InclusionProof(r TileReader, index, size uint64) ([]Hash, error) {
+	return new(Prover).InclusionProof(r, index, size)
+}
+
+// A Prover remembers the hashes of subtrees between proofs. One proof takes several hundred hashes to compute from
+// tiles, but the proofs of neighbouring leaves share nearly all. The zero value is ready for use. A Prover is safe for
+// concurrent use, and must serve only one log, whose leaves never change.
+type Prover struct {
+	mu    sync.Mutex
+	nodes map[[2]uint64]Hash // by the range of leaves
+}
+
+// keptNodes is the number of hashes at which a Prover forgets them all. They take less than 1 MiB.
+const keptNodes = 1 << 12
+
+// hash returns the result of tree.hash.
+func (p *Prover) hash(tree *tiledTree, lo, hi uint64) (Hash, error) {
+	p.mu.Lock()
+	h, ok := p.nodes[[2]uint64{lo, hi}]
+	p.mu.Unlock()
+	if ok {
+		return h, nil
+	}
+	h, err := tree.hash(lo, hi)
+	if err != nil {
+		return h, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.nodes == nil || len(p.nodes) == keptNodes {
+		p.nodes = map[[2]uint64]Hash{}
+	}
+	p.nodes[[2]uint64{lo, hi}] = h
+	return h, nil
+}
+
+// InclusionProof is like the function [InclusionProof].
+func (p *Prover) InclusionProof(r TileReader, index, size uint64) ([]Hash, error) {
 	if size > maxSize || index >= size {
 		return nil, fmt.Errorf("proving inclusion: leaf %d of a tree of %d leaves", index, size)
 	}
@@ -22,10 +60,10 @@ func InclusionProof(r TileReader, index, size uint64) ([]Hash, error) {
 		var sibling Hash
 		var err error
 		if index < mid {
-			sibling, err = tree.hash(mid, hi)
+			sibling, err = p.hash(tree, mid, hi)
 			hi = mid
 		} else {
-			sibling, err = tree.hash(lo, mid)
+			sibling, err = p.hash(tree, lo, mid)
 			lo = mid
 		}
 		if err != nil {

@@ -206,6 +206,28 @@ func TestTilesServeReference(t *testing.T) {
 	}
 }
 
+// TestProverFollowsGrowingLog checks that the hashes that a Prover remembers stay right for later and earlier sizes,
+// and after it has forgotten them.
+func TestProverFollowsGrowingLog(t *testing.T) {
+	s, _ := growStore(t, 3000)
+	var prover tlog.Prover
+	for _, size := range []uint64{5, 256, 300, 3000, 299} {
+		root, err := tlog.TreeRoot(s, size)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range size {
+			path, err := prover.InclusionProof(s, i, size)
+			if err == nil {
+				err = tlog.VerifyInclusion(path, i, size, leaf(i), root)
+			}
+			if err != nil {
+				t.Fatalf("size %d, leaf %d: %v", size, i, err)
+			}
+		}
+	}
+}
+
 func TestBundle(t *testing.T) {
 	var bundle []byte
 	var err error

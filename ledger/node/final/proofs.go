@@ -21,7 +21,7 @@ func (v *View) entry(index uint64) ([]byte, error) {
 }
 
 func (v *View) prove(index uint64, extra []byte) ([]byte, error) {
-	path, err := tlog.InclusionProof(v.tiles, index, v.Head.Size)
+	path, err := v.prover.InclusionProof(v.tiles, index, v.Head.Size)
 	if err != nil {
 		return nil, fmt.Errorf("proving log entry %d: %w", index, err)
 	}
@@ -58,7 +58,7 @@ func (v *View) cause(index uint64, s ledger.Status) (*ledger.StatusCause, error)
 	if err != nil {
 		return nil, err
 	}
-	path, err := tlog.InclusionProof(v.tiles, at, v.Head.Size)
+	path, err := v.prover.InclusionProof(v.tiles, at, v.Head.Size)
 	return &ledger.StatusCause{Index: at, Entry: entry, Path: path}, err
 }
 

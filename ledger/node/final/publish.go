@@ -26,9 +26,11 @@ func (s *Store) Publish(note []byte, st *state.State) error {
 		}
 	}
 	ch, first := st.Channel(), s.origin == ""
-	s.show(&s.view, s.NewView(st).Under(ledger.Head{Channel: ch.Channel, Origin: v.Origin, Height: ch.Height,
-		Size: v.Size, Root: v.Root, Note: note, Time: time.Unix(int64(v.Time), 0).UTC()}))
-	s.origin, s.unwritten = v.Origin, note
+	head := ledger.Head{Channel: ch.Channel, Origin: v.Origin, Height: ch.Height, Size: v.Size, Root: v.Root,
+		Note: note, Time: time.Unix(int64(v.Time), 0).UTC()}
+	s.origin = v.Origin
+	s.unwritten.Store(&head)
+	s.show(&s.view, s.NewView(st).Under(head))
 	if !first {
 		return nil
 	}
@@ -69,17 +71,21 @@ func (s *Store) AcquireFor(ctx context.Context) (*View, error) { return s.viewFo
 
 // Flush writes the newest checkpoint into the directory of its log, for tools that copy that directory. The file may
 // lag behind the index but is always valid. The tiles of all logs are in the directory of log 0.
+//
+// Any goroutine may call Flush, so that the writer need not wait for its two syncs.
 func (s *Store) Flush() error {
-	note, log := s.unwritten, tlog.Checkpoint{Origin: s.origin}.Log()
-	if note == nil {
+	s.flushing.Lock()
+	defer s.flushing.Unlock()
+	head := s.unwritten.Swap(nil)
+	if head == nil {
 		return nil
 	}
-	s.unwritten = nil
+	log := tlog.Checkpoint{Origin: head.Origin}.Log()
 	dir := path.Join(s.cfg.Dir, layout.Log(log))
 	if log > 0 {
 		if err := durablefs.MkdirAll(s.cfg.FS, s.cfg.Dir, dir); err != nil {
 			return err
 		}
 	}
-	return durablefs.Replace(s.cfg.FS, path.Join(dir, layout.Checkpoint), note)
+	return durablefs.Replace(s.cfg.FS, path.Join(dir, layout.Checkpoint), head.Note)
 }

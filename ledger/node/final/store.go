@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"path"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -42,13 +43,14 @@ type Store struct {
 	*Reader
 	lock        io.Closer
 	index       *index
+	prover      tlog.Prover
 	ready       chan struct{}  // closed when the first view is published
 	open        sync.WaitGroup // counts the views, and the goroutine that loads the state's filter
 	stopLoading context.CancelFunc
 
-	// The writer owns these fields.
-	origin    string // of the newest published checkpoint
-	unwritten []byte // that checkpoint, if its file is not yet written
+	origin    string                      // of the newest published checkpoint; the writer owns it
+	unwritten atomic.Pointer[ledger.Head] // that checkpoint, if its file is not yet written
+	flushing  sync.Mutex                  // allows one Flush at a time
 }
 
 // Create writes the tiles and the index of the executed genesis block into an existing directory.

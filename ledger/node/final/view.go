@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // A View is a consistent read-only snapshot of the final state at one checkpoint. It keeps its store open.
@@ -23,11 +24,12 @@ type View struct {
 
 // frozen is the state of a view. The post-quantum view shares it with a view that has the same tree.
 type frozen struct {
-	State *state.State // use only its immutable parts: the channel and the chunk tree
-	snap  *pebble.Snapshot
-	tiles *tilestore.Store
-	refs  atomic.Int64
-	open  *sync.WaitGroup // the store's count of open views
+	State  *state.State // use only its immutable parts: the channel and the chunk tree
+	snap   *pebble.Snapshot
+	tiles  *tilestore.Store
+	prover *tlog.Prover // shared by the store's views
+	refs   atomic.Int64
+	open   *sync.WaitGroup // the store's count of open views
 
 	mu      sync.Mutex
 	seekers map[section][]*pebble.Iterator // idle iterators on snap, by the section that each last read
@@ -55,8 +57,8 @@ const maxSeekers = 4
 // head is zero. Only the store's writer may call NewView, and it must release the result.
 func (s *Store) NewView(st *state.State) *View {
 	s.open.Add(1)
-	v := &View{frozen: &frozen{State: st, snap: s.index.db.NewSnapshot(), tiles: s.tiles, open: &s.open,
-		seekers: make(map[section][]*pebble.Iterator)}}
+	v := &View{frozen: &frozen{State: st, snap: s.index.db.NewSnapshot(), tiles: s.tiles, prover: &s.prover,
+		open: &s.open, seekers: make(map[section][]*pebble.Iterator)}}
 	v.refs.Store(1)
 	return v
 }
