@@ -148,7 +148,7 @@ func (b *batchBench) run() (figures, error) {
 func (b *batchBench) make(r *batchFigures) error {
 	b.logf("making %s", cli.Count(b.count, "device"))
 	before, err1 := b.perSecond(bareCertificate)
-	made, err2 := b.newBatch("lot", 1, b.count)
+	made, err2 := newBatch(&b.bench, "lot", 1, b.count)
 	after, err3 := b.perSecond(bareCertificate)
 	raw, err4 := b.perSecond(bareSignature)
 	if err := errors.Join(err1, err2, err3, err4); err != nil {
@@ -163,7 +163,7 @@ func (b *batchBench) make(r *batchFigures) error {
 }
 
 // newBatch runs "quorate batch new" for n devices from the number first on, and writes the file name.batch.
-func (b *bench) newBatch(name string, first, n int) (cost, error) {
+func newBatch(b *bench, name string, first, n int) (cost, error) {
 	made, err := b.step("batch", "new", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", first, first+n-1),
 		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path(name+".batch"),
 		"--key-archive", b.path("keys.tar"))
@@ -171,7 +171,7 @@ func (b *bench) newBatch(name string, first, n int) (cost, error) {
 }
 
 // submitBatch runs "quorate batch submit" for a batch from newBatch.
-func (b *bench) submitBatch(name string, nodes ...string) (cost, error) {
+func submitBatch(b *bench, name string, nodes ...string) (cost, error) {
 	return b.step("batch", "submit", "--node", strings.Join(nodes, ","),
 		"--policy", b.path("consortium", bootstrap.PolicyName),
 		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path(name+".csv"),
@@ -218,7 +218,7 @@ func (b *batchBench) upload(r *batchFigures) error {
 		return err
 	}
 	b.logf("submitting the batch")
-	submitted, err := b.submitBatch("lot", b.urls()...)
+	submitted, err := submitBatch(&b.bench, "lot", b.urls()...)
 	if err != nil {
 		return err
 	}

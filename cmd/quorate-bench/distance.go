@@ -226,7 +226,7 @@ func (b *distanceBench) sample(bare *order.Baseline) (took []time.Duration, _ er
 		}
 		b.pause()
 		begin := time.Now()
-		res, _, err := b.submitForReceipt(b.clients[at], raw)
+		res, _, err := submitForReceipt(&b.bench, b.clients[at], raw)
 		if err != nil {
 			return nil, err
 		}
@@ -276,23 +276,23 @@ func (b *distanceBench) rates(rate func(at int) (float64, error)) (r delayedRate
 func (b *distanceBench) batchRate(at int) (float64, error) {
 	b.lots++
 	lot := fmt.Sprint("lot", b.lots)
-	if _, err := b.newBatch(lot, (b.lots-1)*b.batchSize+1, b.batchSize); err != nil {
+	if _, err := newBatch(&b.bench, lot, (b.lots-1)*b.batchSize+1, b.batchSize); err != nil {
 		return 0, err
 	}
-	submitted, err := b.submitBatch(lot, b.running[at].URL)
+	submitted, err := submitBatch(&b.bench, lot, b.running[at].URL)
 	return float64(b.batchSize) / submitted.Seconds, err
 }
 
 // singleRate submits certificates to one member, each in a transaction of its own.
 func (b *distanceBench) singleRate(at int) (float64, error) {
-	txs, err := b.singles(b.batchSize / 10)
+	txs, err := singles(&b.bench, b.batchSize / 10)
 	if err != nil {
 		return 0, err
 	}
-	clients, err := b.deviceClients(b.running[at].URL, singleClients)
+	clients, err := deviceClients(&b.bench, b.running[at].URL, singleClients)
 	if err != nil {
 		return 0, err
 	}
-	took, err := b.loadSingles(clients, txs)
+	took, err := loadSingles(&b.bench, clients, txs)
 	return float64(len(txs)) / took.Seconds(), err
 }

@@ -217,7 +217,7 @@ func (b *publishBench) latency(r *publishFigures) error {
 		}
 		commit := time.Since(begin)
 		begin = time.Now()
-		res, receipt, err := b.submitForReceipt(b.clients[i%len(b.clients)], raw)
+		res, receipt, err := submitForReceipt(&b.bench, b.clients[i%len(b.clients)], raw)
 		if err != nil {
 			return err
 		}

@@ -98,7 +98,7 @@ func (b *singleBench) run() (figures, error) {
 		return nil, err
 	}
 	defer b.member.stop()
-	if b.senders, err = b.deviceClients(url, b.concurrency); err != nil {
+	if b.senders, err = deviceClients(&b.bench, url, b.concurrency); err != nil {
 		return nil, err
 	}
 	b.clients = b.senders
@@ -133,7 +133,7 @@ func (b *singleBench) measure() (*singleFigures, error) {
 func (b *singleBench) turn(singly bool) (done loaded, err error) {
 	var txs [][]byte
 	if singly {
-		txs, err = b.singles(b.perTurn)
+		txs, err = singles(&b.bench, b.perTurn)
 	} else {
 		_, txs, err = b.publications(b.perTurn)
 	}
@@ -142,7 +142,7 @@ func (b *singleBench) turn(singly bool) (done loaded, err error) {
 	}
 	before := b.member.cpuTime()
 	if singly {
-		done.wall, err = b.loadSingles(b.senders, txs)
+		done.wall, err = loadSingles(&b.bench, b.senders, txs)
 	} else {
 		done.wall, err = b.load(txs)
 	}
@@ -169,7 +169,7 @@ func (b *singleBench) profile(url string) error {
 }
 
 // singles returns n transactions that each publish one new certificate.
-func (b *bench) singles(n int) ([][]byte, error) {
+func singles(b *bench, n int) ([][]byte, error) {
 	txs, err := b.devices(n)
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (b *bench) singles(n int) ([][]byte, error) {
 
 // deviceClients returns n clients of the node at url, each with a connection of its own. On Linux they also have their
 // own loopback addresses, because a node limits the concurrent requests of each address.
-func (b *bench) deviceClients(url string, n int) ([]*client.Client, error) {
+func deviceClients(b *bench, url string, n int) ([]*client.Client, error) {
 	clients := make([]*client.Client, n)
 	for i := range clients {
 		dialer := &net.Dialer{}
@@ -201,7 +201,7 @@ func (b *bench) deviceClients(url string, n int) ([]*client.Client, error) {
 }
 
 // loadSingles lets each client submit one transaction at a time, and returns the time until all have their receipts.
-func (b *bench) loadSingles(clients []*client.Client, txs [][]byte) (time.Duration, error) {
+func loadSingles(b *bench, clients []*client.Client, txs [][]byte) (time.Duration, error) {
 	idle := make(chan *client.Client, len(clients))
 	for _, c := range clients {
 		idle <- c
@@ -210,14 +210,14 @@ func (b *bench) loadSingles(clients []*client.Client, txs [][]byte) (time.Durati
 	err := inParallel(len(clients), len(txs), func(i int) error {
 		c := <-idle
 		defer func() { idle <- c }()
-		_, _, err := b.submitForReceipt(c, txs[i])
+		_, _, err := submitForReceipt(b, c, txs[i])
 		return err
 	})
 	return time.Since(begin), err
 }
 
 // submitForReceipt submits a transaction with one certificate, and fetches the receipt without verifying it.
-func (b *bench) submitForReceipt(c *client.Client, raw []byte) (res ledger.Result, receipt []byte, err error) {
+func submitForReceipt(b *bench, c *client.Client, raw []byte) (res ledger.Result, receipt []byte, err error) {
 	if res, err = b.submitWith(c, reason.Accepted, raw); err != nil {
 		return res, nil, err
 	}
