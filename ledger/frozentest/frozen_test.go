@@ -20,8 +20,9 @@ import (
 // digests has the SHA-256 of each file in testdata. Lines are only ever added, because a ledger may have executed
 // blocks like those of any file.
 var digests = map[string]string{
-	"01-first.zst":           "ac8612a6c6d1b18ac69c89e5ac32fa53f3e6683f8eca6ea63ccc952119dc0f5f",
-	"02-facts-and-names.zst": "0dc6abf0c920a23ca27a9916bd99ad0810330f3b3c0d1b1573c394e6eb3bbad6",
+	"01-first.zst":               "ac8612a6c6d1b18ac69c89e5ac32fa53f3e6683f8eca6ea63ccc952119dc0f5f",
+	"02-facts-and-names.zst":     "0dc6abf0c920a23ca27a9916bd99ad0810330f3b3c0d1b1573c394e6eb3bbad6",
+	"03-foreign-appointment.zst": "c09e2b214705631c0140ebaf8726d3049dfbbb40179cecc18fb07b9323b075be",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,

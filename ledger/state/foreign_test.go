@@ -61,6 +61,19 @@ func TestForeignDeviceTakesNothingFromOthers(t *testing.T) {
 	x.publishForeign(reason.BadBody, named, "op-two/service")
 }
 
+// TestForeignDeviceCannotBeAppointed names a foreign device's record in an appointment. Contracts do not see such a
+// device, so it cannot have a role.
+func TestForeignDeviceCannotBeAppointed(t *testing.T) {
+	x := &operatorChain{chain: start(t, 4, plenty, func(f *ledger.GenesisConfig) {
+		services(nil)(f)
+		f.Contracts = []ledger.GenesisContract{{Name: "doors", Source: []byte("def enter():\n    pass\n")}}
+	})}
+	a := x.foreign("op-one", "OUT-1", "out")
+	x.publishForeign(reason.Accepted, a, serviceOne)
+	appoint := ledger.Appoint{Contract: "doors", Organisation: x.org("op-one"), Key: a.ID(), Role: "sensor"}
+	x.wantResult(reason.NotAppointable, ledger.EncodeBody(ledger.OpAppoint, appoint), one)
+}
+
 func TestForeignDeviceLifecycle(t *testing.T) {
 	x := startOperators(t, nil)
 	a := x.foreign("op-one", "OUT-1", "out")

@@ -183,7 +183,7 @@ func appointed(
 	case !role.Bare && by != ledger.ByOwner:
 		return nil, reason.New(reason.NotAuthorised, "a service key can appoint only bare keys"), nil
 	case registered != nil && (registered.Line == nil || registered.Line.Rights&ledger.RightCall == 0),
-		registered == nil && k != nil && !contractDevice(s.registry, a.Key, k, now).Good:
+		registered == nil && k != nil && (k.Foreign != "" || !contractDevice(s.registry, a.Key, k, now).Good):
 		return nil, reason.New(reason.NotAppointable, ""), nil
 	case slices.Contains(list, role):
 		return list, nil, nil // repeating an appointment is harmless
