@@ -285,7 +285,7 @@ func (b *distanceBench) batchRate(at int) (float64, error) {
 
 // singleRate submits certificates to one member, each in a transaction of its own.
 func (b *distanceBench) singleRate(at int) (float64, error) {
-	txs, err := singles(&b.bench, b.batchSize / 10)
+	txs, err := singles(&b.bench, b.batchSize/10)
 	if err != nil {
 		return 0, err
 	}
