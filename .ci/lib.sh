@@ -4,7 +4,7 @@ cd "$(dirname "$0")/.." || exit
 export CI=true
 export PATH=$PATH:/usr/local/bin:/usr/sbin
 
-# The gate runs "go vet" once. "go test" would analyse every dependency again, and once more for the race detector.
+# The gate runs "go vet" once. "go test" would analyse every dependency again.
 GOFLAGS="$(go env GOFLAGS) -vet=off"
 export GOFLAGS
 

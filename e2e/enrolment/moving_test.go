@@ -158,6 +158,7 @@ func (m *move) checkCRL() {
 }
 
 func TestMoveFromOpenSSL(t *testing.T) {
+	testtier.Soak(t)
 	m := newMove(t)
 	testtier.Peer(t, "certbot")
 	m.run(opensslCA + `for name in plain web late stolen held byadmin bykey bycmp; do sign $name; done

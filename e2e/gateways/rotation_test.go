@@ -2,11 +2,16 @@
 
 package gateways
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
 
 // TestRotation runs nginx with ssl_crl, which checks the whole chain, while the operator replaces its issuer and its
 // root.
 func TestRotation(t *testing.T) {
+	testtier.Soak(t)
 	t.Parallel()
 	s := newSite(t, "nginx")
 	s.up("--members", "1")

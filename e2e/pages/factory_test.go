@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // awaitListed waits until "quorate device list" with some arguments counts a number of devices.
@@ -193,6 +194,7 @@ func surviveAKill(w *world, b *browser) {
 
 // TestTransfers hands devices from a vendor to an operator, where two admins of each must sign.
 func TestTransfers(t *testing.T) {
+	testtier.Soak(t)
 	w := consortium(t, "--members 1")
 	w.run(`KEYS=q/orgs/acme-cells
 		quorate batch new --org acme-cells --range ACME-1..ACME-6 --signer $KEYS/line.key --out lot.batch \

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/installation"
 )
 
@@ -80,6 +81,7 @@ func (d memberDesk) vote(verb string) {
 
 // TestMemberAlone changes the organisation of a ledger's only member, and pages through the proposals.
 func TestMemberAlone(t *testing.T) {
+	testtier.Soak(t)
 	w, _ := alone(t, "")
 	d := memberDesk{w.pages(""), w}
 	d.open("/proposals?lang=zh-Hans")
