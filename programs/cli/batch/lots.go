@@ -164,7 +164,8 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 	return nil
 }
 
-// recall revokes the selected certificates of the batch at path, or all of them one by one if only is nil.
+// recall revokes the selected certificates of the batch at path. If only is nil, this is the dry run of
+// recallAll, and reports the certificates that it would miss.
 func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
 	return a.with(r, path, "revoked", len(only), func(f *batch.File, s *signing.Session, r *report) error {
 		s.Ask("This revokes the certificates above permanently.")
@@ -175,6 +176,12 @@ func (a *approving) recall(r *report, path string, only batch.Selection, why uin
 		var planned [][]byte
 		cfg := batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Owner: owner.ID, Send: collect(&planned)}
 		switch {
+		case only == nil:
+			id, err := batch.Resolve(s.Ctx, s.Client, owner.ID, f.ID())
+			if err != nil {
+				return err
+			}
+			return batch.Missed(s.Ctx, f, s.Client, owner.ID, id, r.add)
 		case a.dryRun:
 			return batch.Recall(s.Ctx, f, cfg, r.add)
 		case s.Offering():
@@ -232,8 +239,13 @@ func (a *approving) recallAll(r *report, f *batch.File, id ledger.BatchID, why u
 	if id, err = batch.Resolve(s.Ctx, s.Client, owner, id); err != nil {
 		return err
 	}
+	var parties []ledger.OrgID
+	if _, err := s.FirstKey(); err != nil && f != nil { // The offer names no signer, so it is for the owner's admins.
+		parties = append(parties, owner)
+	}
 	// This is urgent, so it does not wait for the search.
-	r.result, err = s.BulkRevoke(ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: why})
+	revocation := ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: why}
+	r.result, err = s.BulkRevoke(revocation, parties...)
 	if f == nil || err != nil && err != signing.Offered {
 		return err
 	}
@@ -259,7 +271,7 @@ func reportMissed(s *signing.Session, r *report, f *batch.File, owner ledger.Org
 		return fmt.Errorf("the search for certificates that it misses has failed: %w", err)
 	}
 	if missed > 0 {
-		return fmt.Errorf("it misses %s of the file; check that they belong to this lot, and revoke their serials with --csv or --range", cli.Count(missed, "certificate"))
+		return fmt.Errorf("it misses %s of the file, which --dry-run lists; check that they belong to this lot, and revoke their serials with --csv or --range", cli.Count(missed, "certificate"))
 	}
 	return nil
 }

@@ -319,7 +319,7 @@ func (r *Report) printProgress(w io.Writer) {
 	if len(missing) > 0 {
 		cli.PrintLine(w, "Pass the file from one signer to the next. Each runs: quorate sign --signer KEY %s", r.Offer)
 	} else if r.Plan {
-		cli.PrintLine(w, "All keys have signed. Each member now runs: quorate node continue execute --config FILE --source BACKUP %s", r.Offer)
+		cli.PrintLine(w, "All keys have signed. Each member now runs: quorate node continue execute --config FILE --source EXPORT %s", r.Offer)
 	} else {
 		cli.PrintLine(w, "All keys have signed. Anyone can now run: quorate sign --submit %s", r.Offer)
 	}
