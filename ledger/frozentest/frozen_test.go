@@ -5,14 +5,18 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/policies"
 )
@@ -20,9 +24,19 @@ import (
 // digests has the SHA-256 of each file in testdata. Lines are only ever added, because a ledger may have executed
 // blocks like those of any file.
 var digests = map[string]string{
-	"01-first.zst":               "ac8612a6c6d1b18ac69c89e5ac32fa53f3e6683f8eca6ea63ccc952119dc0f5f",
-	"02-facts-and-names.zst":     "0dc6abf0c920a23ca27a9916bd99ad0810330f3b3c0d1b1573c394e6eb3bbad6",
-	"03-foreign-appointment.zst": "c09e2b214705631c0140ebaf8726d3049dfbbb40179cecc18fb07b9323b075be",
+	"01-first.zst":                  "ac8612a6c6d1b18ac69c89e5ac32fa53f3e6683f8eca6ea63ccc952119dc0f5f",
+	"02-facts-and-names.zst":        "0dc6abf0c920a23ca27a9916bd99ad0810330f3b3c0d1b1573c394e6eb3bbad6",
+	"03-foreign-appointment.zst":    "c09e2b214705631c0140ebaf8726d3049dfbbb40179cecc18fb07b9323b075be",
+	"04-imports-and-thresholds.zst": "8b60c59e95005466671d9b9fca60937568b0bc4d759d8093d13d4f889139a0f5",
+}
+
+// charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
+// does not cover those counts, so a wrong charge would otherwise show only in the block that reaches a limit.
+var charges = map[string]string{
+	"01-first.zst":                  "afe188b57a6d1592276df01d5b1a74ad73c9b66c80a4cf84a20afc6087b0813f",
+	"02-facts-and-names.zst":        "ef7b0125e2a37443625f49f6bafd108de6a704feac097e1a3445622e6b7394e0",
+	"03-foreign-appointment.zst":    "a249e3a6a06bf8e8e9936d12dc659fe776720234bbb9c478f315b5ebd932644d",
+	"04-imports-and-thresholds.zst": "01fd9f33f95e1dff3a558587c9352633f05d0f831a9fdeb22fa8871a00c2c3cc",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
@@ -30,7 +44,11 @@ var digests = map[string]string{
 func TestFrozenBlocks(t *testing.T) {
 	seen := coverage{}
 	for name, blocks := range readFiles(t) {
-		t.Run(name, func(t *testing.T) { execute(t, blocks, seen) })
+		t.Run(name, func(t *testing.T) {
+			if got := execute(t, blocks, seen); got != charges[name] && !t.Failed() {
+				t.Errorf("the charges have the digest %s, but earlier builds have %q", got, charges[name])
+			}
+		})
 	}
 	if !t.Failed() {
 		seen.check(t)
@@ -94,8 +112,9 @@ type noRecords struct{}
 func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 
 // execute executes the blocks of one file. It skips the descendants of a block that fails, which would all fail too.
-func execute(t *testing.T, blocks []Block, seen coverage) {
-	facts := state.Direct(policies.NewEngines())
+// It returns the digest of the blocks' charges.
+func execute(t *testing.T, blocks []Block, seen coverage) string {
+	facts, charged := state.Direct(policies.NewEngines()), sha256.New()
 	after := map[int]*state.State{0: state.Empty(noRecords{})}
 	for i, b := range blocks {
 		parent := after[b.Parent]
@@ -112,11 +131,27 @@ func execute(t *testing.T, blocks []Block, seen coverage) {
 			continue
 		}
 		after[i+1] = x.State
+		writeCounts(t, charged, x.State.Writes())
 		// A member that catches up applies the entries without validating them, and must arrive at the same state.
 		folded, err := state.Fold(parent, x.Entries)
 		if err != nil || !maps.EqualFunc(folded.Writes(), x.State.Writes(), bytes.Equal) {
 			t.Errorf("the entries of block %d (%s) lead to another state (error: %v)", i+1, b.Name, err)
 		}
+	}
+	return hex.EncodeToString(charged.Sum(nil))
+}
+
+// writeCounts writes the counts in the usage records of one block. Their encoding is not a rule.
+func writeCounts(t *testing.T, w io.Writer, writes map[string][]byte) {
+	for _, key := range slices.Sorted(maps.Keys(writes)) {
+		if record.Kind(key[0]) != record.KindUsage {
+			continue
+		}
+		var u record.Usage
+		if err := ledger.Decode(writes[key], &u); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintln(w, key, u.Published, u.Suspended, u.Total, u.Work, u.Bytes.Used)
 	}
 }
 

@@ -56,14 +56,14 @@ var facts = state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCac
 
 var plenty = ledgertest.Quotas{Day: 1_000_000, Total: 100_000_000}
 
-// apply executes a block and makes it final.
-func (x *chain) apply(b *ledger.Block) *state.Executed {
+// apply executes a block and makes it final. It refuses the transactions in crashed, as if a statement named them.
+func (x *chain) apply(b *ledger.Block, crashed ...ledger.Hash) *state.Executed {
 	x.t.Helper()
-	e, err := state.Execute(x.head, b, facts)
+	e, err := state.ExecuteSupervised(x.head, b, facts, state.Supervision{Refuse: crashed})
 	if err != nil {
 		x.t.Fatal(err)
 	}
-	recorder.add(x.t, b, e)
+	recorder.add(x.t, b, crashed, e)
 	x.store.Put(e.State.Writes())
 	e.State.Detach()
 	x.head, x.all = e.State, append(x.all, e.Entries...)

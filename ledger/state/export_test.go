@@ -1,5 +1,10 @@
 package state
 
+import (
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
 // MayHaveAll makes the filter of a state, and of all states that share it, match every key. This is the worst possible
 // filter.
 func MayHaveAll(s *State) {
@@ -13,4 +18,16 @@ func MayHaveAll(s *State) {
 // CanHalt answers as the host of a contract does.
 func CanHalt(s *State, organisation string, start, end int64) bool {
 	return (&host{st: s, limit: 1 << 40}).CanHalt(organisation, start, end)
+}
+
+// AskHost passes a key id and a certificate to each function of a contract's host that takes one, and treats the id as
+// that of a call's signer. It returns the host's failure.
+func AskHost(s *State, name, organisation string, id ledger.Hash, der []byte) error {
+	h := &host{st: s, limit: 1 << 40, context: contract.Context{Contract: name, Time: s.channel.Time.Time()}}
+	h.Device(id)
+	h.Certificate(der)
+	h.Roles(id, "sensor", organisation)
+	h.isBare(id)
+	h.signer(h.signsAs(id, organisation), &ledger.Call{Contract: name})
+	return h.failure
 }

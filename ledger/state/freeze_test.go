@@ -23,7 +23,7 @@ type blockRecorder struct {
 }
 
 // add records a block, unless another test has applied the same one.
-func (r *blockRecorder) add(t testing.TB, b *ledger.Block, x *state.Executed) {
+func (r *blockRecorder) add(t testing.TB, b *ledger.Block, crashed []ledger.Hash, x *state.Executed) {
 	if *freeze == "" {
 		return
 	}
@@ -39,6 +39,7 @@ func (r *blockRecorder) add(t testing.TB, b *ledger.Block, x *state.Executed) {
 	r.blocks = append(r.blocks, frozentest.Block{
 		Name:    t.Name(),
 		Parent:  r.numbers[b.Header.Previous],
+		Refuse:  crashed,
 		Outcome: frozentest.OutcomeOf(x),
 		Raw:     ledger.EncodeBlock(b.Signed, opening, b.Txs),
 	})

@@ -34,8 +34,12 @@ type operatorChain struct {
 	serial   int64
 }
 
-func startOperators(t *testing.T, key func(*ledger.LineKey)) *operatorChain {
-	x := &operatorChain{chain: start(t, 4, plenty, services(key)), cas: map[string]*ledgertest.Authority{}}
+func startOperators(t *testing.T, key func(*ledger.LineKey), contracts ...ledger.GenesisContract) *operatorChain {
+	x := &operatorChain{cas: map[string]*ledgertest.Authority{}}
+	x.chain = start(t, 4, plenty, func(f *ledger.GenesisConfig) {
+		services(key)(f)
+		f.Contracts = append(f.Contracts, contracts...)
+	})
 	_, namespaces := x.ids()
 	for _, name := range []string{"op-one", "op-two"} {
 		x.cas[name] = x.c.Authority(name + "/ca")

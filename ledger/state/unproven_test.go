@@ -28,8 +28,8 @@ func rival() caVendor  { return caVendor{"other-cells", "OTHER-", reseller} }
 
 // startRivals is like startOperators, and also registers a CA for each vendor. The victim deals with op-one, and the
 // rival with op-two.
-func startRivals(t *testing.T) *operatorChain {
-	x := startOperators(t, nil)
+func startRivals(t *testing.T, contracts ...ledger.GenesisContract) *operatorChain {
+	x := startOperators(t, nil, contracts...)
 	_, namespaces := x.ids()
 	for _, v := range []caVendor{victim(), rival()} {
 		x.cas[v.name] = x.c.Authority(v.name + "/ca")
