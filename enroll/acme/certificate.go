@@ -116,9 +116,8 @@ func (s *Server) authorizeRevocation(
 	if r.account.isDevice() {
 		return s.authenticateDevice(ctx, r.key)
 	}
-	owner, err := s.owner(ctx, issued)
-	if err != nil || owner == r.account.id {
-		return &enroll.Client{Account: owner}, err
+	if issued.Account == r.account.id {
+		return &enroll.Client{Account: issued.Account}, nil
 	}
 	held, err := s.authorizedIdentifiers(ctx, r.account)
 	if err != nil {
@@ -138,14 +137,6 @@ func (s *Server) authorizeRevocation(
 	}
 	return nil, refuse(reason.NotOwnCertificate,
 		"the account did not order the certificate and has not passed a challenge for each of its names")
-}
-
-// owner returns the id of the account that ordered a certificate, or "".
-func (s *Server) owner(ctx context.Context, issued *enroll.Issued) (string, error) {
-	if issued.Imported {
-		return issued.Account, nil
-	}
-	return s.db.owner(ctx, issued.Certificate.SerialNumber.Text(16))
 }
 
 // authorizedIdentifiers returns the identifiers whose challenge an account has passed. A name that its credential
@@ -230,11 +221,10 @@ func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
 		return "", err
 	}
 	serial := issued.Certificate.SerialNumber.Text(16)
-	owner, err := s.owner(ctx, issued)
-	if err != nil || owner == "" {
-		return "", err
+	if issued.Account == "" {
+		return "", nil
 	}
-	if owner != o.accountID {
+	if issued.Account != o.accountID {
 		return "", refuse(reason.NotOwnCertificate,
 			"this account did not order the certificate that it wants to replace")
 	}

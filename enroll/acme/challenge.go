@@ -132,6 +132,9 @@ func (s *Server) deactivateAuthorization(ctx context.Context, r *request, o *ord
 	if in.Status != statusDeactivated {
 		return malformed("a client can change an authorisation only to the status %q", statusDeactivated)
 	}
+	if err := s.resume(ctx, o); err != nil { // An order that has been finalised must not become invalid.
+		return err
+	}
 	return s.changeOrder(ctx, o, func() error {
 		if status := o.authorizationStatus(index, s.now()); status == statusInvalid || status == statusExpired {
 			return malformed("the authorisation is %s", status)

@@ -259,13 +259,6 @@ func (d *database) order(ctx context.Context, accountID, id string) (*order, err
 	return o, json.Unmarshal(data, o)
 }
 
-// owner returns the id of the account that ordered a certificate, or an empty string.
-func (d *database) owner(ctx context.Context, serial string) (string, error) {
-	var id string
-	_, err := scanOne(d.reads.QueryRowContext(ctx, `SELECT account_id FROM acme_orders WHERE serial = $1`, serial), &id)
-	return id, err
-}
-
 // ordersPerPage is the most that liveOrders returns.
 const ordersPerPage = 100
 

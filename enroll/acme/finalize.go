@@ -155,7 +155,7 @@ func (s *Server) resume(ctx context.Context, o *order) error {
 }
 
 // record stores the issuer's answer in an order. The outcome is nil, enroll.ErrPending or a refusal. A certificate
-// overrides whatever a concurrent request has stored, because the order says which account owns it.
+// overrides whatever a concurrent request has stored, because the client must be able to fetch it.
 func (s *Server) record(ctx context.Context, o *order, issued *enroll.Issued, outcome error) error {
 	return s.changeOrder(ctx, o, func() error {
 		switch {

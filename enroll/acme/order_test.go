@@ -231,6 +231,22 @@ func TestDeactivationDuringFinalize(t *testing.T) {
 	c.download(c.finalize(order, www))
 }
 
+// A client may deactivate its authorisations after a finalize request has failed, although the issuer has the request.
+func TestDeactivationAfterUncertainFailure(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	order, csr := c.order(www), object{"csr": encode(newCSR(enrolltest.NewKey(t), www))}
+	s.ca.issue = func(ctx context.Context, req enroll.Request) (*enroll.Issued, error) {
+		s.ca.Issuer.Issue(ctx, req)
+		s.ca.SetUnavailable(true)
+		return nil, enroll.ErrUnavailable
+	}
+	c.post(order.Finalize, csr).wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
+	s.ca.SetUnavailable(false)
+	c.post(order.Authorizations[0], object{"status": "deactivated"}).want(t, "deactivated")
+	c.post(strings.TrimSuffix(order.Finalize, "/finalize"), nil).want(t, "valid")
+}
+
 // With SQLite, the ACME server writes an order twice, and nothing else.
 func TestWritesOfAnOrder(t *testing.T) {
 	s := newService(t)
