@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"strings"
+	"sync/atomic"
 
 	"modernc.org/sqlite"
 )
@@ -18,6 +19,8 @@ type DB struct {
 	*sql.DB
 	// Readers runs the queries that change nothing. For PostgreSQL, it is the same pool as DB.
 	Readers *sql.DB
+
+	scrubbed atomic.Bool // the last call of Scrub has succeeded
 }
 
 // IsSQLite reports whether the database is an SQLite file. Only one instance of a service can then use it.

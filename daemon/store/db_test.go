@@ -3,6 +3,7 @@ package store_test
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -133,6 +134,24 @@ func TestScrubWaitsForAReader(t *testing.T) {
 	}
 	rows.Close()
 	if err := <-done; err != nil || filesWith(path, "secret") != nil {
+		t.Errorf("a deleted note is still in %q: %v", filesWith(path, "secret"), err)
+	}
+}
+
+func TestScrubIsFinishedAfterABackup(t *testing.T) {
+	db, path := openNotes(t)
+	testkit.Check(t, store.FinishScrub(t.Context(), db))
+	testkit.Must(db.Exec(`INSERT INTO notes VALUES ('secret')`))
+	backup := testkit.Must(sql.Open("sqlite", path))
+	defer backup.Close()
+	rows := testkit.Must(backup.Query(`SELECT note FROM notes`))
+	rows.Next()
+	testkit.Must(db.Exec(`DELETE FROM notes`))
+	if store.Scrub(t.Context(), db) == nil {
+		t.Error("Scrub has succeeded beside another reader")
+	}
+	rows.Close()
+	if err := store.FinishScrub(t.Context(), db); err != nil || filesWith(path, "secret") != nil {
 		t.Errorf("a deleted note is still in %q: %v", filesWith(path, "secret"), err)
 	}
 }

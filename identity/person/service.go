@@ -170,7 +170,8 @@ func (s *Service) Run(ctx context.Context) {
 
 // Maintain does one round of Run's work.
 func (s *Service) Maintain(ctx context.Context) error {
-	return errors.Join(s.departures.settle(ctx), s.eraseDue(ctx), s.withdrawals.flush(ctx), s.RemoveDueKeys(ctx))
+	return errors.Join(s.departures.settle(ctx), s.eraseDue(ctx), s.withdrawals.flush(ctx), s.RemoveDueKeys(ctx),
+		store.FinishScrub(ctx, s.cfg.DB))
 }
 
 // idOf returns the id in a DID that is known to be well formed.
