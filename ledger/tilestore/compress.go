@@ -66,16 +66,31 @@ func checksum(file []byte) uint32 {
 	return crc32.Update(crc32.ChecksumIEEE(file[:checksumAt]), crc32.IEEETable, file[headerSize:])
 }
 
+func verifyChecksum(file []byte) error {
+	if len(file) < headerSize || binary.BigEndian.Uint32(file[checksumAt:]) != checksum(file) {
+		return errors.New("the file does not match its checksum")
+	}
+	return nil
+}
+
 // Decompress returns the bundle in a file that [Compress] wrote. It fails if any bit of the file has changed. The file
 // need not be trusted: the result has exactly 256 entries, and so at most 16 MiB.
 func Decompress(file []byte) (bundle []byte, err error) {
-	if len(file) < headerSize || binary.BigEndian.Uint32(file[checksumAt:]) != checksum(file) {
-		return nil, errors.New("the file does not match its checksum")
+	if err := verifyChecksum(file); err != nil {
+		return nil, err
 	}
 	for group := range groups {
 		if bundle, err = appendGroup(bundle, bytes.NewReader(file), group); err != nil {
 			return nil, err
 		}
+	}
+	// A client reads the file as one stream, and must get the same entries as the node.
+	stream, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+	if whole, err := io.ReadAll(io.LimitReader(stream, MaxBundle+1)); err != nil || !bytes.Equal(whole, bundle) {
+		return nil, errors.New("the gzip stream differs from its groups")
 	}
 	return bundle, nil
 }

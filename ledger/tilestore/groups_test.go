@@ -3,6 +3,7 @@ package tilestore_test
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -53,6 +54,25 @@ func TestEntryReadsOneGroup(t *testing.T) {
 		if fs.read < size || fs.read > 20*size {
 			t.Errorf("entry %d needed %d bytes of the file", i, fs.read)
 		}
+	}
+}
+
+func TestDamagedBundleIsNotServed(t *testing.T) {
+	dir := t.TempDir()
+	s := testkit.Must(tilestore.Open(vfs.Default, dir, dir+"/log", 0))
+	defer s.Close()
+	var newEntries [][]byte
+	for i := range tlog.TileWidth {
+		newEntries = append(newEntries, randomBytes(i, 100))
+	}
+	testkit.Check(t, s.Append(newEntries))
+	tile := tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth}
+	file := testkit.Must(s.Compressed(0))
+	file[len(file)/2] ^= 1
+	testkit.Check(t, os.WriteFile(dir+"/log/"+tilestore.FileName(tile), file, 0o600))
+	_, plainErr := s.ReadTile(tile)
+	if _, err := s.Compressed(0); err == nil || plainErr == nil {
+		t.Errorf("a damaged bundle gets the errors %v and %v", err, plainErr)
 	}
 }
 

@@ -397,6 +397,11 @@ func (t *Store) bundle(tile tlog.Tile) (_ []byte, err error) {
 
 // stored returns the first n entries in the file of a full bundle.
 func (t *Store) stored(bundle uint64, n int) (entries [][]byte, _ error) {
+	if n == tlog.TileWidth { // A cache keeps a full bundle for ever.
+		if _, err := t.Compressed(bundle); err != nil {
+			return nil, err
+		}
+	}
 	for number := bundle * groups; len(entries) < n; number++ {
 		group, err := t.group(number)
 		if err != nil {
@@ -435,9 +440,17 @@ func (t *Store) group(number uint64) ([][]byte, error) {
 	return entries, nil
 }
 
-// Compressed returns the file of a full bundle, which is a gzip stream.
+// Compressed returns the file of a full bundle, which is a gzip stream. It fails if the file is damaged, because a
+// cache would keep that answer.
 func (t *Store) Compressed(bundle uint64) ([]byte, error) {
-	return durablefs.Read(t.fs, path.Join(t.dir, bundleName(bundle)), MaxFile)
+	file, err := durablefs.Read(t.fs, path.Join(t.dir, bundleName(bundle)), MaxFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, ledger.ErrNotFound
+	}
+	if err != nil {
+		return nil, err
+	}
+	return file, verifyChecksum(file)
 }
 
 // Entry returns the log entry at index, or ledger.ErrNotFound. The caller must not modify it. The result does not keep
