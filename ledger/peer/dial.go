@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"syscall"
+	"time"
 )
 
 // Dial connects to a member and verifies its key. It takes at most 10 s. In TLS 1.3 the client finishes its handshake
@@ -85,6 +86,15 @@ func (n *Network) addressesOf(member string) []string {
 	return []string{announced, configured}
 }
 
+// keepAlive makes the kernel close an idle connection within five seconds if its path has died, as it does when a
+// firewall loses its state. Otherwise a request would have to time out on each of a member's idle connections in turn.
+func keepAlive(raw net.Conn) {
+	if tcp, ok := raw.(*net.TCPConn); ok {
+		probes := net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3}
+		_ = tcp.SetKeepAliveConfig(probes) // A system that lacks these options keeps its slower default.
+	}
+}
+
 // connect opens the connection that to describes. If to has no key, it accepts any server key.
 func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 	var dialer net.Dialer
@@ -95,6 +105,7 @@ func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	keepAlive(raw)
 	if !n.track(raw) {
 		_ = raw.Close()
 		return nil, net.ErrClosed

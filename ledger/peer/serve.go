@@ -30,6 +30,7 @@ func (n *Network) Serve(l net.Listener) error {
 			wg.Wait()
 			return nil
 		case err == nil:
+			keepAlive(raw)
 		case errors.As(err, &t) && t.Temporary(): // for example, no file descriptors are left
 			n.log.Warn("accepting a peer", "err", err)
 			select {
