@@ -115,7 +115,7 @@ var commitBugs = []bug{
 		[]edit{{"if m.memory.leaving() || len(blocks) == 0 {", "if len(blocks) == 0 {"}}, "ledger/commit",
 		"TestSealAndTimeouts"},
 	{"never-double", "the timeout doubles for each log that fails to open", "ledger/commit/sealing.go",
-		[]edit{{"m.cfg.OpenAfter << min(m.memory.promises.Sealed-m.chain.log-1, 20)", "m.cfg.OpenAfter"}},
+		[]edit{{"m.cfg.OpenAfter << min(m.memory.promises.Sealed-first, 20)", "m.cfg.OpenAfter << min(first, 0)"}},
 		"ledger/commit", "TestSealAndTimeouts"},
 	{"start-in-the-old-log", "an opening's certificate covers its start block in the new log",
 		"ledger/commit/opening.go",

@@ -91,6 +91,8 @@ type Machine struct {
 	peerBehind    bool // a peer was seen in an earlier log
 	resentAt      ledger.Millis
 	openingSentAt ledger.Millis // when the opening was last sent unprompted
+
+	sealedAtStart uint64 // the promise Sealed that this process started with
 }
 
 // New returns a machine that starts at cfg.Final.
@@ -112,6 +114,7 @@ func New(cfg Config) (*Machine, error) {
 	log := max(cfg.Final.Channel().Log, cfg.FinalLog)
 	m := assemble(cfg, newChain(cfg.Final, log, members.Origin(log)))
 	m.restore(members)
+	m.sealedAtStart = m.memory.promises.Sealed
 	return m, nil
 }
 

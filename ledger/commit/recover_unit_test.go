@@ -347,6 +347,27 @@ func TestSealAndTimeouts(t *testing.T) {
 	}
 }
 
+// TestTimeoutAfterManyLogs starts a member that waits for a log far above its last final block, as after a
+// recovery plan.
+func TestTimeoutAfterManyLogs(t *testing.T) {
+	const last = 13
+	w, a := startOne(t)
+	for log := range uint64(last) {
+		a.wantFrom(t, log, 1, 2)
+	}
+	a.crash()
+	a.restart()
+	a.drain(t)
+	var passed ledger.Millis
+	for ; a.want.Log < last && passed < 3_600_000; passed += 10_000 {
+		w.now += 10_000
+		a.feed(t, commit.Tick{Heard: 3})
+	}
+	if passed < 600_000 || passed > 700_000 {
+		t.Errorf("the member asked to seal log %d after %d ms, want about ten minutes", last, passed)
+	}
+}
+
 // TestStoredHeadersAreBounded has a dishonest member vote for many headers at one height. The machine needs only the
 // second vote as evidence. An honest member's vote can still bring a header that proves equivocation.
 func TestStoredHeadersAreBounded(t *testing.T) {

@@ -70,9 +70,14 @@ func (m *Machine) cannotVote(now ledger.Millis) bool {
 // the newest, and no block can become final.
 func (m *Machine) Apart() bool { return m.stuck.heard < m.chain.finalElectors().next.quorum }
 
+// doublingsAtStart limits the first timeout after a start to about ten minutes. A recovery plan may name a log that is
+// far above the last final block. If all logs in between counted as failures, a silent proposer could stall for weeks.
+const doublingsAtStart = 7
+
 // openTime returns the timeout for the log that is due to open.
 func (m *Machine) openTime() ledger.Millis {
-	return m.cfg.OpenAfter << min(m.memory.promises.Sealed-m.chain.log-1, 20)
+	first := max(m.chain.log+1, m.sealedAtStart-min(m.sealedAtStart, doublingsAtStart))
+	return m.cfg.OpenAfter << min(m.memory.promises.Sealed-first, 20)
 }
 
 // updateWant decides which log this member wants sealed, and emits a Want if that has changed. It picks the highest of:
@@ -98,11 +103,11 @@ func (m *Machine) updateWant() []Output {
 	}
 	b := m.chain.finalElectors().next
 	logs, f := m.seals.wantsOf(true), len(b.members)-b.quorum
-	if b.toleratesFault() && len(logs) > f && logs[f] >= m.chain.log && logs[f] <= m.chain.log+maxLogs {
+	if b.toleratesFault() && len(logs) > f && logs[f] >= m.chain.log && logs[f] <= m.lastLog() {
 		set(logs[f])
 	}
 	for log, seals := range m.seals.byLog {
-		if !b.toleratesFault() && log <= m.chain.log+maxLogs && sealedBy(b, seals) {
+		if !b.toleratesFault() && log <= m.lastLog() && sealedBy(b, seals) {
 			set(log)
 		}
 	}
