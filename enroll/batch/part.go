@@ -263,9 +263,18 @@ func Missed(ctx context.Context, f *File, c *client.Client, owner ledger.OrgID, 
 	return changer{decide: decide}.run(ctx, c, f, nil, sink)
 }
 
-// Revoked reports whether a batch has been revoked in bulk. It verifies the answer true against the log, and fails with
-// reason.AnswerNotTrusted if a node has invented it. Nothing proves the answer false.
+// Revoked reports whether a batch has been revoked in bulk. It verifies the answer true against the log. Nothing proves
+// the answer false, so it then asks every node. It fails only if the first one does, or invents a revocation.
 func Revoked(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, error) {
+	sources := c.Sources()
+	revoked, err := revokedAt(ctx, c, id)
+	for i := 1; i < len(sources) && !revoked && err == nil; i++ {
+		revoked, _ = revokedAt(ctx, sources[i], id) // After a failure, the first answer stands.
+	}
+	return revoked, err
+}
+
+func revokedAt(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, error) {
 	var b record.Batch
 	if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &b); err != nil || b.BulkRevocations == nil {
 		return false, err
