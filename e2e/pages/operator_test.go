@@ -250,6 +250,7 @@ func (d *operatorDesk) openCredential() {
 
 // TestOperatorPeople manages subscribers, apps and admins, and reads the audit trail of that.
 func TestOperatorPeople(t *testing.T) {
+	testtier.Soak(t)
 	testtier.Peer(t, "jq")
 	d := newOperatorDesk(t)
 	app := d.manageApp()

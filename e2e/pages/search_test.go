@@ -60,6 +60,7 @@ func (w *world) issue(name, flags string) string {
 
 // TestFindAndAccount checks that the first page, the search box and the audit trail give true answers.
 func TestFindAndAccount(t *testing.T) {
+	testtier.Soak(t)
 	testtier.Peer(t, "openssl")
 	testtier.Peer(t, "curl")
 	w, _ := alone(t, "--operator --vendor")

@@ -19,7 +19,10 @@ import (
 const movingGuide = "../../docs/guides/operator/moving.md"
 
 // TestTakeOverStepCA follows the guide with a real step-ca and its real clients, there, back and there again.
-func TestTakeOverStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca.sh") }
+func TestTakeOverStepCA(t *testing.T) {
+	testtier.Soak(t)
+	runWithStepCA(t, "testdata/stepca.sh")
+}
 
 // TestTakeOverCopiedStepCA follows the guide for a container, and checks that nothing unlisted changes.
 func TestTakeOverCopiedStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca-copied.sh") }
