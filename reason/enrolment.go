@@ -134,6 +134,8 @@ var (
 		"The station's clock is wrong, so it signs nothing. Set the clock.")
 	NotStored = code(929, "not-stored",
 		"The station cannot write to its disk. Free some space, and send the same request again.")
+	BatchUnfinished = code(930, "batch-unfinished",
+		"The station began to submit this batch and cannot finish it. Retry, unless the admins have recalled the batch.")
 )
 
 // Admins and secrets of a service (1600-1619).

@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -242,15 +241,16 @@ func revokeInAdvance(der []byte, cfg RecallConfig) change {
 }
 
 // Missed reports each item of f to sink. It refuses the certificates that a bulk revocation of the batch with the given
-// id leaves usable. Those that the owner has published outside the batch get reason.NotInBatch. Those that a CA has
-// issued and nobody has published get reason.UnknownCertificate, because their devices can still publish them.
+// id leaves usable. Those that the owner has published outside the batch get reason.NotInBatch. Those that nobody has
+// published get reason.UnknownCertificate. Another batch can still publish them, and a device can publish its own
+// CA-issued one.
 //
 // Only a person can decide whether to revoke them: the holder of the line key can copy any certificate into the file.
 func Missed(ctx context.Context, f *File, c *client.Client, owner ledger.OrgID, id ledger.BatchID, sink Sink) error {
 	decide := func(d *client.Device, der []byte) (x change) {
 		if d == nil {
-			if cert, err := profile.Read(der); err == nil && !bytes.Equal(cert.Issuer, cert.Subject) {
-				x.Code, x.Detail = reason.UnknownCertificate, "its device can still publish it"
+			if _, err := profile.Read(der); err == nil {
+				x.Code, x.Detail = reason.UnknownCertificate, "not published yet"
 			}
 			return x
 		}

@@ -193,6 +193,11 @@ func (s *Station) upload(ctx context.Context, id string) error {
 		return err
 	}
 	f.AllowUnreadable = true // The devices have their certificates already, so accept has made that decision.
+	// A node may publish a part of the batch and report a failure, so the attempt is what counts.
+	_, err = s.writer.Exec(ctx, `UPDATE batches SET submitted = $2 WHERE id = $1`, id, now.UnixMilli())
+	if err != nil {
+		return err
+	}
 	var results []batch.Result
 	submitter := batch.Submitter{Client: c, Uploader: s.line.LineKey, Now: s.Now}
 	_, err = submitter.Submit(ctx, f, s.batchPath(id, ".receipts"), func(r batch.Result) error {
@@ -206,11 +211,12 @@ func (s *Station) upload(ctx context.Context, id string) error {
 		return fmt.Errorf("batch %s: %w", id, err)
 	}
 	s.confirmed.Store(now.UnixMilli())
-	return s.storeResults(ctx, f, results, now)
+	return s.storeResults(ctx, f, results)
 }
 
 // refuseRevoked refuses those certificates of a batch that were in an earlier batch which is revoked. The new batch's
-// id would otherwise undo the admins' decision. It reports whether this has made the batch stale.
+// id would otherwise undo the admins' decision. It reports whether this has made the batch stale. This only catches a
+// mistake of the supervisor who retried them, because the nodes can hide a revocation.
 func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string) (stale bool, err error) {
 	lists, err := store.Collect(ctx, s.reader, store.Single[string],
 		`SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
@@ -233,7 +239,7 @@ func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string
 }
 
 // storeResults stores the result of each item of a batch. It returns the refusal that postpones the batch, if any.
-func (s *Station) storeResults(ctx context.Context, f *batch.File, results []batch.Result, now time.Time) error {
+func (s *Station) storeResults(ctx context.Context, f *batch.File, results []batch.Result) error {
 	id := f.ID().String()
 	var keys [][]byte
 	for item, err := range f.Items() {
@@ -261,9 +267,8 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 					keys[i], id, r.Code, reason.New(r.Code, "%s", r.Detail).Error())
 			}
 		}
-		tx.Change(`UPDATE batches SET submitted = $2, state = IIF(state = 'closed' AND $3, 'uploaded', state)
-			WHERE id = $1`,
-			id, now.UnixMilli(), postponed == nil)
+		tx.Change(`UPDATE batches SET state = 'uploaded' WHERE id = $1 AND state = 'closed' AND $2`,
+			id, postponed == nil)
 		return nil
 	})
 	if err = cmp.Or(err, postponed); err == nil {
@@ -272,13 +277,19 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 	return err
 }
 
-// replaceStale queues the waiting certificates of stale batches again.
+// replaceStale queues the waiting certificates of the stale batches that the station has never submitted. It refuses
+// those of the others, until a supervisor retries them. The admins may have recalled such a batch, a new batch would
+// undo that, and no node can prove that they have not.
 func (s *Station) replaceStale(ctx context.Context) error {
 	ids, err := s.batchIDs(ctx, `state = 'stale' ORDER BY rowid`)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	return s.retire(ctx, ids, `UPDATE certificates SET state = 'queued' WHERE batch = $1 AND +state = 'batched'`,
+	refuse := fmt.Sprintf(`UPDATE certificates SET state = 'refused', code = %d, detail = '%s'
+		WHERE batch = $1 AND +state = 'batched' AND (SELECT submitted FROM batches WHERE id = $1) > 0`,
+		reason.BatchUnfinished,
+		reason.New(reason.BatchUnfinished, "ask the admins whether they have recalled this batch, and otherwise retry"))
+	return s.retire(ctx, ids, refuse, `UPDATE certificates SET state = 'queued' WHERE batch = $1 AND +state = 'batched'`,
 		`DELETE FROM batches WHERE id = $1 AND submitted = 0`, `UPDATE batches SET state = 'replaced' WHERE id = $1`)
 }
 

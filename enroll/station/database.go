@@ -16,7 +16,8 @@ import (
 // schema creates the tables. Times are Unix milliseconds. Record describes the states of a certificate.
 //
 // A batch is closed and then uploaded. A closed batch that must not be uploaded becomes stale, and the station then
-// queues its waiting certificates again. If a part of it was submitted, it stays as replaced.
+// queues its waiting certificates again. If it has tried to submit the batch, it refuses them instead, and the batch
+// stays as replaced.
 const schema = `
 CREATE TABLE IF NOT EXISTS clients (name TEXT PRIMARY KEY, role TEXT NOT NULL,
 	token BLOB NOT NULL UNIQUE); -- its SHA-256

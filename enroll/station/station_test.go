@@ -471,8 +471,9 @@ func TestRevokedBatch(t *testing.T) {
 	f.newLineKey("large", 100)
 	f.cfg.BatchAge = "0s"
 	f.start()
-	for range 2 {
-		if r := f.await("ACME-2", "refused"); r.Code != reason.BatchRevoked {
+	// The first refusal does not depend on any node's answer, so no node can prevent it by hiding the revocation.
+	for _, want := range []reason.Code{reason.BatchUnfinished, reason.BatchRevoked, reason.BatchRevoked} {
+		if r := f.await("ACME-2", "refused"); r.Code != want {
 			t.Errorf("the rest of the revoked batch: %+v", r)
 		}
 		f.await("ACME-3", "published")
@@ -514,13 +515,15 @@ func TestRotation(t *testing.T) {
 		}
 	}
 
-	// The quota postpones a batch until the next line key signs its rest.
+	// The quota postpones a batch until a supervisor has the next line key sign its rest.
 	f.send(selfIssued("ACME-3", newKey()), reason.Accepted)
 	f.send(selfIssued("ACME-4", newKey()), reason.Accepted)
 	f.awaitUploadError(reason.QuotaDay.String())
 	f.await("ACME-4", "batched")
 	f.newLineKey("large", 100)
 	f.start()
+	f.await("ACME-4", "refused")
+	call[Status](f, "certificates/retry", struct{}{}, reason.Accepted)
 	for _, serial := range []string{"ACME-3", "ACME-4"} {
 		if f.await(serial, "published").Receipt == "" {
 			t.Errorf("%s has no receipt", serial)

@@ -232,8 +232,8 @@ Name the batch by its file or its id. "quorate cert history" shows the batch id 
 organisation has moved here from another ledger, the file and the id from before the move still work.
 
 With the file, the command then looks up every certificate, and fails if the revocation misses one. It misses those that
-were published outside the batch, and unpublished CA-issued ones, which their devices can still publish. Check them, and
-revoke them by their serials.
+were published outside the batch, and unpublished ones, which another batch can still publish. Check them, and revoke
+them by their serials.
 
 With --csv or --range, only those serials are revoked, and the command needs the batch file. A certificate that is not
 published is revoked in advance. A serial that is not in the batch is reported, and the exit code is then 1. You can

@@ -221,6 +221,20 @@ func TestRecallReachesUnpublishedCertificates(t *testing.T) {
 	there.want(ledger.Good, spared)
 }
 
+// Another batch could publish a self-issued certificate that the recalled batch has not, so the recall must list it.
+func TestRecallListsUnpublishedSelfIssued(t *testing.T) {
+	old, there := startSide(t, 100), startSide(t, 100)
+	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), nil, "ACME-A", 1)
+	var missed []reason.Code
+	testkit.Check(t, batch.Missed(t.Context(), l.File, there.Client, there.org, l.ID(), func(r batch.Result) error {
+		missed = append(missed, r.Code)
+		return nil
+	}))
+	if !slices.Equal(missed, []reason.Code{reason.UnknownCertificate}) {
+		t.Errorf("the revocation of the batch misses %v", missed)
+	}
+}
+
 func TestSuccessorExpiresDuringTheMove(t *testing.T) {
 	for _, want := range []ledger.Status{ledger.Good, ledger.Revoked} {
 		t.Run(want.String(), func(t *testing.T) { moveAcrossExpiry(t, want) })
