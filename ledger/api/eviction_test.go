@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -23,8 +24,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// TestSlowSubmittersAreEvicted has four addresses take all submission slots with bodies that never arrive. Other
-// clients can still publish within seconds, and an evicted client is told to retry.
+// TestSlowSubmittersAreEvicted has four addresses take all slots for large submissions with bodies that never
+// arrive. Other clients can still publish within seconds, and an evicted client is told to retry.
 func TestSlowSubmittersAreEvicted(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
@@ -42,6 +43,7 @@ func TestSlowSubmittersAreEvicted(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
+			c.SetDeadline(time.Now().Add(5 * time.Minute)) // Without an eviction, the test must fail and not hang.
 			if _, err := fmt.Fprintf(c,
 				"POST /v1/main/transactions HTTP/1.1\r\nHost: %s\r\nContent-Length: 400000\r\n\r\n", at); err != nil {
 				t.Fatal(err)
@@ -59,7 +61,8 @@ func TestSlowSubmittersAreEvicted(t *testing.T) {
 	tx := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 7000},
 		[][]byte{ledgertest.Publish(s.c.Device("ACME-7000", "acme-cells.example", 0))}, "acme-cells/line")
 	c := http.Client{Transport: &http.Transport{DialContext: from(1), DisableKeepAlives: true}}
-	resp, err := c.Post(web.URL+"/v1/main/transactions", "application/cbor", bytes.NewReader(tx))
+	// Small transactions have slots of their own. One of unknown length competes with the slow senders.
+	resp, err := c.Post(web.URL+"/v1/main/transactions", "application/cbor", io.MultiReader(bytes.NewReader(tx)))
 	if err != nil {
 		t.Fatal(err)
 	}
