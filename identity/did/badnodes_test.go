@@ -3,13 +3,13 @@ package did_test
 import (
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorate-pki/quorate/identity/did"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
@@ -19,9 +19,13 @@ func TestClientSkipsBadNodes(t *testing.T) {
 	net.Publish(t, "ACME-000001")
 	net.Publish(t, "ACME-000002")
 	id := did.Device("quorate.example", "acme-cells", "ACME-000001")
-	liar := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.Out.URL, _ = url.Parse(net.Nodes[0] + did.Prefix + "/" + strings.ReplaceAll(id.String(), "01", "02"))
-	}})
+	proxy := testkit.Proxy(testkit.Must(url.Parse(net.Nodes[0])))
+	liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		other := did.Prefix + "/" + strings.ReplaceAll(id.String(), "01", "02")
+		r = r.Clone(r.Context())
+		r.URL = testkit.Must(url.Parse(other))
+		proxy.ServeHTTP(w, r)
+	}))
 	defer liar.Close()
 	broken := httptest.NewServer(http.NotFoundHandler())
 	defer broken.Close()

@@ -3,6 +3,7 @@ package archtest
 import (
 	"go/ast"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -32,6 +33,18 @@ func TestNoOwnServers(t *testing.T) {
 	for path := range ownServers {
 		if !found[path] {
 			t.Errorf("%s starts no HTTP server; remove its exception", path)
+		}
+	}
+}
+
+// TestOneTestProxy fails if a test makes a reverse proxy of its own. Such a proxy now and then cuts an answer short on
+// a busy machine, for the reason that testkit.WholeRequests gives.
+func TestOneTestProxy(t *testing.T) {
+	enterRoot(t)
+	own := regexp.MustCompile(`httputil\.(NewSingleHostReverseProxy\(|ReverseProxy\{)`)
+	for _, s := range sources(t) {
+		if s.isTest() && own.MatchString(s.text) {
+			t.Errorf("%s makes a reverse proxy by itself; use testkit.Proxy", s.name)
 		}
 	}
 }

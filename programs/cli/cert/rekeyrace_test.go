@@ -3,7 +3,6 @@ package cert_test
 import (
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -57,7 +56,7 @@ func TestThiefRekeysFirst(t *testing.T) {
 				must(n.Nodes[0], "device rekey --new-cert $D/#-thief/cert.pem --new-key $D/#-thief/key.pem "+
 					"--signer $D/#/key.pem --signer $V/line.key acme-cells/ACME-#")
 			})
-			proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0])))
+			proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
 			slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if strings.HasSuffix(r.URL.Path, "/transactions") {
 					rekey()
