@@ -247,21 +247,29 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 type Revocation struct {
 	LogIndex uint64
 	Key      ledger.Hash // SHA-256 of the certificate's SPKI, or the foreign device's Key
-	Reason   uint64      // CRLReason of RFC 5280 section 5.3.1: 0, 1, 3, 4, 5 or 9
+	// Reason is a CRLReason of RFC 5280 section 5.3.1: 0, 1, 3, 4, 5 or 9. With certificateHold (6) or removeFromCRL
+	// (8), the certificate is suspended or resumed instead, but only if that gives it the status of its device.
+	Reason uint64
 	// Activation says that LogIndex is an independent activation of a revoked identity, and that Key is the Device.Key.
 	Activation bool
 }
 
-// Revoke revokes operator certificates that the service key issued, and returns the results in the same order. A Code
-// of reason.Accepted or reason.AlreadyRevoked means that the certificate is revoked. Even keyCompromise revokes only
-// the named certificate, because only a key's own signature can blocklist it. After an error, calling Revoke again is
-// safe.
+// Revoke revokes operator certificates that the service key issued or whose device is stopped, and returns the results
+// in the same order. A Code of reason.Accepted or reason.AlreadyRevoked means that the certificate is revoked. Even
+// keyCompromise revokes only the named certificate, because only a key's own signature can blocklist it. After an
+// error, calling Revoke again is safe.
 func (o *Operator) Revoke(ctx context.Context, items []Revocation) (out []Changed, err error) {
 	for part := range slices.Chunk(items, ledger.MaxOperations) {
 		changes := make([]StatusChange, len(part))
 		for i, r := range part {
 			changes[i] = StatusChange{Of: r.LogIndex, StatusChange: ledger.StatusChange{Action: ledger.Revoke,
 				Scope: ledger.ScopeCertificate, Target: r.Key, LogIndex: &r.LogIndex, Reason: r.Reason}}
+			switch r.Reason {
+			case ledger.CertificateHold:
+				changes[i].Action = ledger.Suspend
+			case ledger.RemoveFromCRL:
+				changes[i].Action = ledger.Resume
+			}
 			if r.Activation {
 				changes[i].Scope, changes[i].LogIndex = ledger.ScopeCustody, nil
 			}

@@ -127,6 +127,9 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	if err := s.followSuspensions(ctx, entries, statuses, devices); err != nil {
+		return 0, err
+	}
 	return len(entries), s.journal.write(ctx, func(t *store.Tx) {
 		for _, e := range entries {
 			switch {

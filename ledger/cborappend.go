@@ -155,6 +155,10 @@ func (e *Effects) append(b []byte) []byte {
 		pairs++
 		b = append(fastcbor.AppendUint(b, 32), Encode(e.Advance)...)
 	}
+	if e.Overruled {
+		pairs++
+		b = append(fastcbor.AppendUint(b, 33), fastcbor.True)
+	}
 	if pairs >= 24 { // The header would need a second byte. No operation has that many effects.
 		return append(b[:start], Encode(e)...)
 	}

@@ -133,6 +133,9 @@ type Effects struct {
 	ChallengeOnly bool `cbor:"31,keyasint,omitempty"`
 	// Advance is set for a publication that starts revoked or suspended. See [Effects.FirstStatus].
 	Advance *AdvanceEffect `cbor:"32,keyasint,omitempty"`
+	// Overruled is set for a rekey whose new key inherits an activation that a quorum has made dependent again. Readers
+	// could not tell that from the new key's certificates, which the quorum's bulk revocation does not cover.
+	Overruled bool `cbor:"33,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

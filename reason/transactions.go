@@ -118,6 +118,8 @@ var (
 		"The organisation has published or uses this key or certificate, so it takes no status in advance. Revoke or suspend the published certificate instead.")
 	StatusInAdvance = code(235, "status-in-advance",
 		"The organisation has revoked or suspended this key or certificate in advance. Use another key.")
+	KeyStopped = code(236, "key-stopped",
+		"All certificates of this device's key are revoked. To bring the device back, its owner's admins must countersign a new certificate, or rekey or rework the device.")
 	NotGenesis = code(240, "not-genesis",
 		"This operation is accepted only in the genesis block or in a proposal.")
 	BadGenesis = code(241, "bad-genesis",

@@ -280,6 +280,11 @@ func (tx *Tx) setStatus(index uint64, to entryStatus) error {
 			return err // The mirror does not keep this entry, or no longer does.
 		}
 	}
+	if published && to.Status == ledger.Revoked {
+		if to, err = tx.keepEarlierRevocation(hash, to); err != nil {
+			return err
+		}
+	}
 	if to.Status == ledger.Good {
 		err = tx.batch.Delete(indexKey(keyStatus, index), nil)
 	} else {
@@ -298,6 +303,29 @@ func (tx *Tx) setStatus(index uint64, to entryStatus) error {
 	}
 	d.Independent = d.Independent && to.Status != ledger.Revoked
 	return errors.Join(tx.put(hashKey(keyDevice, hash), &d), tx.noteIdentities(&d, to.Cause))
+}
+
+// keepEarlierRevocation returns the status that a revocation leaves a certificate with. One that is revoked already
+// keeps its date, as it does on the ledger, so that the thief of its key cannot move the date. It also keeps its
+// reason, unless the new one is keyCompromise.
+func (tx *Tx) keepEarlierRevocation(hash ledger.Hash, to entryStatus) (entryStatus, error) {
+	var r certificateRecord
+	if found, err := load(tx.batch, hashKey(keyCertificate, hash), &r); !found {
+		return to, err
+	}
+	recorded := entryStatus{Status: ledger.Good}
+	if _, err := load(tx.batch, indexKey(keyStatus, r.Publication.Index), &recorded); err != nil {
+		return to, err
+	}
+	earlier, err := applyBulkRevocations(tx.at.BulkRevocations, r.Publication, recorded)
+	if err != nil || earlier.Status != ledger.Revoked {
+		return to, err
+	}
+	to.Since = earlier.Since
+	if to.Reason != ledger.KeyCompromise {
+		to.Reason = earlier.Reason
+	}
+	return to, nil
 }
 
 // noteChange notes that a log entry changed the certificate that was published at an index.

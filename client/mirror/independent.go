@@ -19,6 +19,11 @@ type Identity struct {
 // identities are the certificates of the device's key, oldest first. [record.Key.ApplyBulkRevocations] has the
 // rule.
 func (s *State) Overruled(activation uint64, identities []Identity) bool {
+	for _, p := range identities {
+		if p.Effects.Overruled && p.Index > activation { // The quorum revoked a certificate of an earlier key.
+			return true
+		}
+	}
 	return slices.ContainsFunc(s.bulk, func(c bulkRevocationEntry) bool {
 		return c.Index > activation && c.Effects.Authority == ledger.ByQuorum &&
 			slices.ContainsFunc(identities, func(p Identity) bool {

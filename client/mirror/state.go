@@ -305,15 +305,23 @@ func (s *State) recorded(index uint64) (entryStatus, error) {
 // effectiveStatus returns a publication's status with bulk revocations applied.
 func (s *State) effectiveStatus(p publication) (entryStatus, error) {
 	st, err := s.recorded(p.Index)
-	if err != nil || st.Status == ledger.Revoked || len(s.bulk) == 0 || s.statuses != nil {
+	if err != nil || s.statuses != nil {
 		return st, err
+	}
+	return applyBulkRevocations(s.bulk, p, st)
+}
+
+// applyBulkRevocations returns the status of a publication to which other log entries gave the status st.
+func applyBulkRevocations(bulk []bulkRevocationEntry, p publication, st entryStatus) (entryStatus, error) {
+	if st.Status == ledger.Revoked || len(bulk) == 0 {
+		return st, nil
 	}
 	var origin ledger.Effects
 	if err := cbor.Unmarshal(p.Origin, &origin); err != nil {
 		return st, err
 	}
-	for i := range s.bulk {
-		entry := &s.bulk[i]
+	for i := range bulk {
+		entry := &bulk[i]
 		if c := entry.Effects.BulkRevocationCovering(entry.Index, p.Index, &origin); c != nil {
 			return entryStatus{
 				Status: ledger.Revoked,

@@ -125,7 +125,8 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 		return Result{Serial: serial, Detail: "replaces no key"}
 	}
 	res := Result{Serial: serial, Detail: fmt.Sprintf("replaces key %x", d.KeyID)}
-	r.Replaced, r.Approval.Before = r.Replaced+1, max(r.Approval.Before, d.LastEvent+1)
+	r.Replaced++
+	r.Approval.Before = max(r.Approval.Before, d.LastEvent+1, d.LastChange+1)
 	if d.Holder != d.Owner {
 		r.Sold, res.Detail = r.Sold+1, res.Detail+"; organisation "+d.Holder.String()+" holds the device"
 		if byCA {

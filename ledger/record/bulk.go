@@ -78,7 +78,7 @@ func (k *Key) ApplyBulkRevocations(revocations func(target []byte) ([]BulkRevoca
 				}
 				if relied && c.Covers(t.LogIndex) && c.Authority == ledger.ByQuorum &&
 					c.LogIndex > k.Activation.LogIndex {
-					k.overruled = true
+					k.Overruled = true
 				}
 			}
 		}

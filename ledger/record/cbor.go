@@ -104,6 +104,10 @@ func (w *keyWire) append(b []byte) []byte {
 		pair(13)
 		b = append(b, fastcbor.True)
 	}
+	if w.Overruled {
+		pair(14)
+		b = append(b, fastcbor.True)
+	}
 	b[start] |= pairs
 	return b
 }

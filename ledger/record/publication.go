@@ -59,9 +59,9 @@ type Key struct {
 	// Unclaimed means that all certificates started revoked, so the key has not claimed its device. Another key may
 	// have that device, and no lifecycle step can name this one.
 	Unclaimed bool
-
-	// set by ApplyBulkRevocations: a quorum's bulk revocation has taken the activation's independence away
-	overruled bool
+	// Overruled means that a quorum's bulk revocation has taken the activation's independence away.
+	// [Key.ApplyBulkRevocations] sets it, and a rekey passes it to the new key together with the activation.
+	Overruled bool
 }
 
 // Unproven reports whether the key was first published without proof of possession.
@@ -85,10 +85,26 @@ func (k *Key) Holder() ledger.OrgID {
 	return k.HolderID
 }
 
+// Stopped reports whether the key has claimed its device and all its certificates are revoked. Without its owner's
+// admins, such a key takes only certificates that start revoked, and signs no rekey. A key that a rekey has replaced is
+// stopped too, although its device may be good under Successor. A foreign device has other rules, and is never stopped.
+// The caller must have applied the bulk revocations.
+func (k *Key) Stopped() bool {
+	if k.Unclaimed || k.Foreign != "" {
+		return false
+	}
+	for _, c := range k.Certificates {
+		if c.Status != ledger.Revoked {
+			return false
+		}
+	}
+	return true
+}
+
 // Independent reports whether the device has an independent activation that is not revoked. Its operator certificates
 // then follow that activation alone, and not the device's identity certificates.
 func (k *Key) Independent() bool {
-	return k.Activation != nil && k.Activation.Independent && k.Activation.Status != ledger.Revoked && !k.overruled
+	return k.Activation != nil && k.Activation.Independent && k.Activation.Status != ledger.Revoked && !k.Overruled
 }
 
 // LastEvent returns the log index that the device's next [ledger.LifecycleStep] must name as Previous. That is its last
@@ -147,6 +163,7 @@ type keyWire struct {
 	KeyID        *ledger.Hash   `cbor:"10,keyasint,omitempty"` // set only in an unproven record
 	Foreign      string         `cbor:"12,keyasint,omitempty"`
 	Unclaimed    bool           `cbor:"13,keyasint,omitempty"`
+	Overruled    bool           `cbor:"14,keyasint,omitempty"`
 }
 
 // statusWire is the stored status of a certificate. Cause and Since are 0 until the status first changes.
@@ -170,6 +187,7 @@ func (k *Key) Encode() []byte {
 		Issued:       k.Issued,
 		Foreign:      k.Foreign,
 		Unclaimed:    k.Unclaimed,
+		Overruled:    k.Overruled,
 	}
 	if k.Unproven() {
 		w.KeyID = &k.KeyID
@@ -217,6 +235,7 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 		Issued:       w.Issued,
 		Foreign:      w.Foreign,
 		Unclaimed:    w.Unclaimed,
+		Overruled:    w.Overruled,
 	}
 	if w.KeyID != nil {
 		k.KeyID = *w.KeyID
@@ -276,7 +295,8 @@ type OperatorCertificate struct {
 	Previous uint64       // log index of the operator's previous certificate for the same key, or 0
 	EntryStatus
 
-	// The certificate is suspended while either of these is set.
+	// The certificate is suspended while either of these is set. A bulk revocation visits no device, so it can leave
+	// DeviceSuspended out of date until the operator's service corrects the certificate's status.
 	SuspendedBy     ledger.Authority // the authority that suspended the certificate itself, or 0
 	DeviceSuspended bool             // its device, or the device's activation, is suspended
 }

@@ -321,20 +321,21 @@ func (r *registry) needsCountersignature(k *record.RegisteredKey) bool {
 }
 
 // signingLineKey returns the line key that endorses a publication, and the number of its owner's admins that also
-// signed. A bulk-revoked line key can still publish if enough of those admins countersign. Any other publication has
-// exactly one signer.
+// signed. Nobody else may sign. The admins countersign to let a bulk-revoked line key publish, or to bring a stopped
+// key back.
 func (val *validator) signingLineKey(signers []ledger.Hash) (id ledger.Hash, admins uint64, refused *outcome) {
 	if len(signers) == 1 {
 		return signers[0], 0, nil
 	}
 	r := val.fold.st.registry
 	line := slices.IndexFunc(signers, func(id ledger.Hash) bool {
-		return val.fold.st.registry.needsCountersignature(r.keys[id])
+		return r.keys[id] != nil && r.keys[id].Role == record.KeyRoleLine
 	})
 	if line >= 0 {
 		if admins = r.admins(r.keys[signers[line]].Owner, signers); admins+1 == uint64(len(signers)) {
 			return signers[line], admins, nil
 		}
 	}
-	return id, 0, refuse(reason.New(reason.WrongSigners, "a publication must be signed by exactly one line key"))
+	return id, 0, refuse(reason.New(reason.WrongSigners,
+		"one line key must sign a publication, and besides it only its owner's admins"))
 }

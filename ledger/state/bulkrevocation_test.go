@@ -166,7 +166,6 @@ func TestRevokedLineKeyNeedsCountersignature(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	line := "acme-cells/line"
 	expect(t, x.device("ACME-1", line), reason.Accepted)
-	expect(t, x.device("ACME-2", line, adminOne, adminTwo), reason.WrongSigners) // the key is not revoked yet
 	expect(t, x.one(revokeLineKey(x, line, 0, withdrawn), adminOne, adminTwo), reason.Accepted)
 	for _, c := range []struct {
 		signers []string
@@ -178,7 +177,6 @@ func TestRevokedLineKeyNeedsCountersignature(t *testing.T) {
 		{[]string{line, adminOne, adminTwo, "other-cells/admin-1"}, reason.WrongSigners},
 		{[]string{line, adminOne, adminTwo, "acme-cells/line-2"}, reason.WrongSigners},
 		{[]string{adminOne, adminTwo}, reason.WrongSigners},
-		{[]string{"acme-cells/line-2", adminOne, adminTwo}, reason.WrongSigners},
 		{[]string{line, "ca-a/governance", "ca-b/governance", "ca-c/governance"}, reason.WrongSigners},
 		{[]string{line, adminOne, adminTwo}, reason.Accepted},
 	} {

@@ -101,8 +101,8 @@ func (val *validator) caEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Examin
 }
 
 // byChain returns the CA that endorses a publication, and checks the transaction's signers. Either the certificate's
-// key or a line key of the CA's owner must sign. The owner's admins must also sign if the CA or the line key is
-// bulk-revoked.
+// key or a line key of the CA's owner must sign. The owner's admins may countersign, and must do so if the CA or the
+// line key is bulk-revoked.
 func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined) (*endorser, *outcome) {
 	r := val.fold.st.registry
 	v, refusal := val.caEndorser(tx, p, x)
@@ -110,7 +110,6 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 		return nil, refusal
 	}
 	signers, admins := tx.Tx.Signers, r.admins(v.ca.Owner, tx.Tx.Signers)
-	bulkRevoke := r.needsCountersignature(r.keys[v.id])
 	if !slices.Contains(signers, x.SPKI) {
 		i := slices.IndexFunc(signers, func(id ledger.Hash) bool {
 			k := r.keys[id]
@@ -124,10 +123,11 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 		if refused != nil {
 			return nil, refused
 		}
-		v.submitter, v.attests, bulkRevoke = line.Line, p.Attested, bulkRevoke || r.needsCountersignature(line)
+		v.submitter = line.Line
+		v.attests = p.Attested
 	}
-	if others := uint64(len(signers) - 1); others > 0 && (!bulkRevoke || admins != others) {
-		return nil, refuse(reason.New(reason.WrongSigners, "only a bulk-revoked key needs additional signers"))
+	if others := uint64(len(signers) - 1); others > 0 && admins != others {
+		return nil, refuse(reason.New(reason.WrongSigners, "only the admins of the CA's owner may countersign"))
 	}
 	if refusal := x.Certificate.NamesIssuer(v.ca.Name, v.ca.KeyID); refusal != nil {
 		return nil, refuse(refusal)

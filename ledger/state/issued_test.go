@@ -190,8 +190,8 @@ func TestChainRefusals(t *testing.T) {
 			want:    reason.IssuerIsSubject,
 		},
 		"signed by a line key": {der: plain, signers: []string{"acme-cells/line"}, want: reason.Accepted},
-		"signed by a line key and an admin": {
-			der: plain, signers: []string{"acme-cells/line", adminOne}, want: reason.WrongSigners,
+		"signed by a line key and another vendor's admin": {
+			der: plain, signers: []string{"acme-cells/line", "other-cells/admin-1"}, want: reason.WrongSigners,
 		},
 		"signed by an admin alone": {der: plain, signers: []string{adminOne}, want: reason.WrongSigners},
 		"signed by the CA":         {der: plain, signers: []string{"acme-ca"}, want: reason.NotAuthenticated},
@@ -201,9 +201,8 @@ func TestChainRefusals(t *testing.T) {
 		"signed by a line key too": {
 			der: plain, signers: []string{key, "acme-cells/line"}, want: reason.WrongSigners,
 		},
-		"signed by an admin too": {der: plain, signers: []string{key, adminOne}, want: reason.WrongSigners},
-		"countersigned without need": {
-			der: plain, signers: []string{key, adminOne, adminTwo}, want: reason.WrongSigners,
+		"countersigned by another vendor too": {
+			der: plain, signers: []string{key, adminOne, adminTwo, "other-cells/admin-1"}, want: reason.WrongSigners,
 		},
 		"a foreign serial": {der: func(x *chain, ca []byte) []byte {
 			return createCertificate(x.t, deviceCert("OTHER-1", dns), parsed(x.t, ca), x.c.Key(key).Public(),

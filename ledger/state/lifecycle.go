@@ -141,6 +141,9 @@ func (p *stepResult) holder() *ledger.OrgID {
 	return &k.HolderID
 }
 
+// overruled returns the value of Effects.Overruled.
+func (p *stepResult) overruled() bool { return p.next != nil && p.next.Overruled }
+
 // applyStep computes the result of a lifecycle step at log index at, or returns why the step is refused. It modifies k,
 // which becomes part of the result. Both validation and Fold use it. It checks neither the signers nor the new
 // certificate of a rekey.
@@ -247,6 +250,7 @@ func activate(r *registry, p *stepResult, a *ledger.Activate, at uint64, now led
 			return reason.New(reason.HigherAuthority, "revoked by log entry %d", use.Cause)
 		}
 	}
+	k.Overruled = false // The quorum's decision was about an earlier activation.
 	k.Activation = &record.Activation{
 		LogIndex:    at,
 		By:          holder,
@@ -263,6 +267,8 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Er
 	switch {
 	case k.Blocklisted && ended.Authority != ledger.ByOwner:
 		return reason.New(reason.OwnerAlone, "")
+	case k.Stopped() && ended.Authority != ledger.ByOwner:
+		return reason.New(reason.KeyStopped, "")
 	case !self && a.Evidence == nil:
 		return reason.New(reason.EvidenceMissing, "")
 	}
@@ -295,6 +301,7 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Er
 		Activation: use,
 		Denied:     k.Denied,
 		Issued:     k.Issued,
+		Overruled:  k.Overruled && use != nil && use.Status != ledger.Revoked,
 	}
 	k.Denied, k.Issued = nil, nil
 	p.runs = append(p.runs, ledger.Run{First: ended.Cause, Count: 1, Status: ledger.Good})
@@ -357,7 +364,7 @@ func applyLifecycleStep(f *applier, op *operation, step ledger.LifecycleStep) er
 		return bad(refusal)
 	case e.Owner == nil || *e.Owner != k.Owner || e.Device == nil || *e.Device != k.Device:
 		return bad(fmt.Errorf("the effects name the wrong owner or device"))
-	case !slices.Equal(e.Runs, p.runs):
+	case !slices.Equal(e.Runs, p.runs) || e.Overruled != p.overruled():
 		return bad(fmt.Errorf("the effects do not match the operation"))
 	}
 	if holder := p.holder(); (holder == nil) != (e.HolderID == nil) || holder != nil && *holder != *e.HolderID {

@@ -398,7 +398,7 @@ func TestLifecycleRefusals(t *testing.T) {
 		{"compromised, by the owner", revoke("device/ACME-1", cert, 1), byOwner, acme, reason.Accepted},
 		{"blocklisted, by the owner and the old key", revoke(acme, key, 4), rekey, acme + " device/ACME-1",
 			reason.Accepted},
-		{"revoked, by the old key", revoke(acme, cert, 4), rekey, self, reason.Accepted},
+		{"revoked, by the old key", revoke(acme, cert, 4), rekey, self, reason.KeyStopped},
 		// The new key and certificate of a rekey.
 		{"to its own key", nothing, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-1") }, self,
 			reason.KeyPublishedBefore},

@@ -38,6 +38,7 @@ func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleS
 	}
 	owner, device := k.Owner, k.Device
 	e.Owner, e.Device, e.Runs, e.HolderID, e.Authority = &owner, &device, p.runs, p.holder(), by
+	e.Overruled = p.overruled()
 	switch a := step.(type) {
 	case *ledger.Activate:
 		if refusal, err := s.records.checkNoAdvance(k.Holder(), k.KeyID); refusal != nil || err != nil {

@@ -164,23 +164,66 @@ func (val *validator) operatorChange(
 	if cert == nil {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
-	by, refusal := operatorAuthority(r, signers, c, cert, val.header.Time)
-	if refusal == nil {
-		refusal = operatorStep(cert, c, by)
+	device, err := val.fold.st.deviceStatusOf(cert)
+	if err != nil {
+		return nil, err
 	}
+	by, refusal := operatorAuthority(r, signers, c, cert, device, val.header.Time)
 	if refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal := operatorStep(cert, device, c, by); refusal != nil {
 		return refuse(refusal), nil
 	}
 	e.Owner, e.Authority = &cert.Owner, by
 	return nil, nil
 }
 
+// deviceStatusOf returns the status that its device allows an operator certificate. It is good for a certificate that
+// has no device.
+func (s *State) deviceStatusOf(cert *record.OperatorCertificate) (ledger.Status, error) {
+	if cert.Device == (ledger.Hash{}) {
+		return ledger.Good, nil
+	}
+	var d record.Device
+	if _, err := s.records.get(record.KindDevice, cert.Device[:], &d); err != nil {
+		return 0, err
+	}
+	p, err := record.ReadPublication(s.records.raw, d.LogIndex)
+	if err != nil {
+		return 0, err
+	}
+	k, err := s.Key(p.Key)
+	if err != nil {
+		return 0, err
+	}
+	if k == nil {
+		return 0, fmt.Errorf("%w: the device of log entry %d has no key", record.ErrBadRecord, cert.LogIndex)
+	}
+	return deviceStatus(k), nil
+}
+
+// catchesUp reports whether an action only gives an operator certificate the status of its device. The two can differ
+// after a bulk revocation, which visits no device.
+func catchesUp(cert *record.OperatorCertificate, device ledger.Status, action ledger.Action) bool {
+	switch action {
+	case ledger.Suspend:
+		return device == ledger.Suspended && cert.Status == ledger.Good
+	case ledger.Resume:
+		return device == ledger.Good && cert.DeviceSuspended && cert.SuspendedBy == 0
+	}
+	return device == ledger.Revoked
+}
+
 // operatorAuthority returns the highest authority with which the signers may change an operator certificate. A quorum
 // and the operator's admins may do anything. The certificate's key and the service key that issued it may revoke it.
-// Once that service key has expired or is revoked, the operator's other service keys may too.
+// Once that service key has expired or is revoked, the operator's other service keys may too. Any of the operator's
+// issuing keys may give the certificate the status of its device.
 func operatorAuthority(
-	r *registry, signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, now ledger.Millis,
+	r *registry, signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate,
+	device ledger.Status, now ledger.Millis,
 ) (ledger.Authority, *reason.Error) {
+	follows := catchesUp(cert, device, c.Action)
 	switch {
 	case r.quorum(signers):
 		return ledger.ByQuorum, nil
@@ -189,23 +232,26 @@ func operatorAuthority(
 			return 0, reason.New(reason.OrganisationState, "")
 		}
 		return ledger.ByOwner, nil
-	case c.Action != ledger.Revoke:
+	case c.Action != ledger.Revoke && !follows:
 		return 0, reason.New(reason.NotAuthorised, "")
-	case slices.Contains(signers, cert.Key):
+	case c.Action == ledger.Revoke && slices.Contains(signers, cert.Key):
 		return ledger.BySelf, nil
 	}
 	if _, refusal := r.serviceKey(signers, cert.Owner, ledger.RightIssue, now, reason.NotAuthorised); refusal != nil {
 		return 0, refusal
 	}
 	_, gone := r.serviceKey([]ledger.Hash{cert.Issuer}, cert.Owner, ledger.RightIssue, now, reason.NotAuthorised)
-	if gone == nil && !slices.Contains(signers, cert.Issuer) {
+	if gone == nil && !slices.Contains(signers, cert.Issuer) && !follows {
 		return 0, reason.New(reason.NotAuthorised, "")
 	}
 	return ledger.ByLineKey, nil
 }
 
-// operatorStep returns why an authority cannot apply a change to an operator certificate, or nil.
-func operatorStep(cert *record.OperatorCertificate, c *ledger.StatusChange, by ledger.Authority) *reason.Error {
+// operatorStep returns why an authority cannot apply a change to an operator certificate, or nil. device is the result
+// of deviceStatusOf.
+func operatorStep(
+	cert *record.OperatorCertificate, device ledger.Status, c *ledger.StatusChange, by ledger.Authority,
+) *reason.Error {
 	var code reason.Code
 	switch resume := c.Action == ledger.Resume; {
 	case c.Action == ledger.Revoke && !slices.Contains(certificateReasons, c.Reason):
@@ -218,7 +264,7 @@ func operatorStep(cert *record.OperatorCertificate, c *ledger.StatusChange, by l
 		code = reason.AlreadyRevoked
 	case c.Action == ledger.Suspend && cert.SuspendedBy >= by:
 		code = reason.AlreadySuspended
-	case resume && cert.DeviceSuspended:
+	case resume && device != ledger.Good:
 		code = reason.IdentitySuspended
 	case resume && cert.SuspendedBy > by:
 		code = reason.HigherAuthority
@@ -247,11 +293,17 @@ func (f *applier) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at u
 	if cert == nil || cert.Key != c.Target {
 		return nil, fmt.Errorf("%w: entry %d names no operator certificate", ErrBadEntries, at)
 	}
-	if refusal := operatorStep(cert, c, e.Authority); refusal != nil {
+	device, err := f.st.deviceStatusOf(cert)
+	if err != nil {
+		return nil, err
+	}
+	if refusal := operatorStep(cert, device, c, e.Authority); refusal != nil {
 		return nil, orBadEntries(refusal, nil)
 	}
+	cert.DeviceSuspended = device == ledger.Suspended
 	cert.SuspendedBy = 0
-	if c.Action == ledger.Suspend {
+	// A service key only passes the device's suspension on, so the certificate resumes when the device does.
+	if c.Action == ledger.Suspend && e.Authority != ledger.ByLineKey {
 		cert.SuspendedBy = e.Authority
 	}
 	runs := []ledger.Run{f.st.records.setOperator(cert, statusBy(c.Action.Status(), c, e, at))}

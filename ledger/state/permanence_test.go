@@ -44,9 +44,10 @@ func TestRevokedIsNotRevived(t *testing.T) {
 	year := ledgertest.Start.AddDate(1, 0, 0)
 	index := x.publish(withSerialNumber(t, x, "ACME-1", 5, year))
 	expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, ledger.PrivilegeWithdrawn)), owner...), reason.Accepted)
-	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 5, year.AddDate(1, 0, 0))), "acme-cells/line"),
+	countersigned := append([]string{"acme-cells/line"}, owner...)
+	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 5, year.AddDate(1, 0, 0))), countersigned...),
 		reason.CertIDTaken)
-	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 6, year)), "acme-cells/line"), reason.Accepted)
+	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 6, year)), countersigned...), reason.Accepted)
 	// Another device may use the same number.
 	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-2", 5, year)), "acme-cells/line"), reason.Accepted)
 }

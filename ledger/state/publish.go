@@ -67,7 +67,8 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 		return nil, err
 	}
 	first := start.status(op.at, e.Time).Status
-	if refused, err := val.unique(known, device, first); refused != nil || err != nil {
+	countersigned := s.registry.enoughAdmins(owner, tx.Tx.Signers)
+	if refused, err := val.unique(known, device, first, countersigned); refused != nil || err != nil {
 		return refused, err
 	}
 	if refused, err := val.checkKeyAndCertID(owner, known, p, x); refused != nil || err != nil {
@@ -184,9 +185,11 @@ func alreadyPublished(k *record.Key, cert *profile.Certificate, owner ledger.Org
 
 // unique checks that a key has only one device and a device only one key, and that a known key may have another
 // certificate. first is the status that the certificate starts with. One that starts revoked claims no device.
-func (val *validator) unique(k *record.Key, device ledger.Hash, first ledger.Status) (*outcome, error) {
+func (val *validator) unique(
+	k *record.Key, device ledger.Hash, first ledger.Status, countersigned bool,
+) (*outcome, error) {
 	if k != nil {
-		if code := anotherCertificate(k, device, first); code != reason.Accepted {
+		if code := anotherCertificate(k, device, first, countersigned); code != reason.Accepted {
 			return &outcome{code: code}, nil
 		}
 	}
@@ -201,9 +204,10 @@ func (val *validator) unique(k *record.Key, device ledger.Hash, first ledger.Sta
 	return val.otherKey(d.LogIndex)
 }
 
-// anotherCertificate returns why a known key cannot take a certificate for a device, or reason.Accepted. A blocklisted
-// or suspended key takes one that cannot evade its status, so that all its certificates can follow it to this ledger.
-func anotherCertificate(k *record.Key, device ledger.Hash, first ledger.Status) reason.Code {
+// anotherCertificate returns why a known key cannot take a certificate for a device, or reason.Accepted. A blocklisted,
+// stopped or suspended key takes one that cannot evade its status, so that all its certificates can follow it to this
+// ledger. countersigned says that enough of the owner's admins have signed, who may bring a stopped key back.
+func anotherCertificate(k *record.Key, device ledger.Hash, first ledger.Status, countersigned bool) reason.Code {
 	evades := func(c record.CertificateInfo) bool {
 		return c.Status == ledger.Suspended &&
 			(first == ledger.Good || first == ledger.Suspended && c.Authority > ledger.ByOwner)
@@ -217,6 +221,8 @@ func anotherCertificate(k *record.Key, device ledger.Hash, first ledger.Status) 
 		return reason.KeyBlocklisted
 	case k.Device != device:
 		return reason.KeyOfAnotherDevice
+	case k.Stopped() && first != ledger.Revoked && !countersigned:
+		return reason.KeyStopped
 	case slices.ContainsFunc(k.Certificates, evades):
 		return reason.KeySuspended
 	case first == ledger.Suspended && len(k.Issued) > 0: // Its operator certificates would not follow the suspension.

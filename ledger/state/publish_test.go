@@ -180,7 +180,7 @@ func TestPublishRefusals(t *testing.T) {
 			index := x.publish(first(x))
 			expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, 4)), "acme-cells/admin-1",
 				"acme-cells/admin-2"), reason.Accepted)
-		}, func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.Accepted},
+		}, func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.KeyStopped},
 		{"while a certificate is suspended", plenty, nil, func(x *chain) {
 			index := x.publish(first(x))
 			expect(t, x.one(x.change("ACME-1", on(index, ledger.Suspend, 6)), me), reason.Accepted)

@@ -184,6 +184,9 @@ func (r *reader) checkExpected(l *ledger.OpEntry, x *Examined) error {
 	if l.Effects.Unproven && !publishes {
 		return fmt.Errorf("an operation that cannot publish an unproven key")
 	}
+	if l.Effects.Overruled && rekey == nil {
+		return fmt.Errorf("an operation that cannot pass on an overruled activation")
+	}
 	if l.Effects.Advance != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpIssue {
 		return fmt.Errorf("an operation that cannot start with a status in advance")
 	}

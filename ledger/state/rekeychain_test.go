@@ -77,14 +77,14 @@ func TestRekeyByChain(t *testing.T) {
 		}
 		x.reload()
 	}
-	// Bulk-revoking the CA revokes the new certificate. The device can then return to a self-signed one.
+	// Bulk-revoking the CA revokes the new certificate. The admins can then give the device a self-signed one.
 	revocation := x.one(revokeCA(x, "acme-ca", v.LogIndex), adminOne, adminTwo)
 	expect(t, revocation, reason.Accepted)
 	if x.status(v.LogIndex) != ledger.Revoked {
 		t.Errorf("the CA is bulk-revoked, but the certificate is %s", x.status(v.LogIndex))
 	}
 	back := x.rekey("ACME-1b", "ACME-1c")
-	expect(t, x.step(back, "ACME-1b", "device/ACME-1b acme-cells/line"), reason.Accepted)
+	expect(t, x.step(back, "ACME-1b", "device/ACME-1b acme-cells/line", acme), reason.Accepted)
 }
 
 // TestRekeyByChainRefusals violates each requirement for a rekey to a CA-issued certificate in turn.

@@ -104,7 +104,8 @@ func (cfg *Config) statusesOf(get record.Getter, p *record.Publication, add func
 		return err
 	}
 	newest := k.Certificates[len(k.Certificates)-1]
-	switch ended := k.Blocklisted || k.Retired || k.Successor != nil; {
+	// A stopped key's certificates arrive revoked, and claim no device. Only a status of the key keeps it stopped there.
+	switch ended := k.Blocklisted || k.Retired || k.Successor != nil || k.Stopped(); {
 	case !ended && !isForeign(p):
 		// A suspended key takes no further certificates, and the holder of the key may have an unpublished one.
 		if own := k.Certificate(p.DER); own.Status == ledger.Suspended && !slices.ContainsFunc(k.Certificates, good) {
