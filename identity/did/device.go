@@ -116,6 +116,9 @@ func (d *device) concerns(e *entry) bool {
 
 func (d *device) apply(e *entry) error {
 	for _, c := range d.certificates {
+		if c.status == ledger.Revoked {
+			continue // A revocation is permanent, so a later one changes nothing.
+		}
 		if status := c.statusAfter(e); status != ledger.NoStatus {
 			c.status, c.changed = status, e.index
 		}
@@ -149,6 +152,9 @@ func (d *device) checkComplete(r *resolution) error {
 		}
 		if change != nil && change.index < c.published.index {
 			change = nil // It is a status in advance, which the publication's own entry shows.
+		}
+		if change != nil && c.status == ledger.Revoked && change.index >= c.changed {
+			continue // A later report of the key's compromise becomes the proved cause, but makes no version.
 		}
 		if change == nil && c.changed != 0 || change != nil && r.includes(change) && change.index != c.changed {
 			return unproved("the entries do not lead to the proved status of entry %d", c.published.index)

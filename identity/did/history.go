@@ -2,6 +2,7 @@ package did
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 
@@ -75,11 +76,6 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 	if key == nil || len(key.Certificates) == 0 {
 		return nil, fmt.Errorf("%w: key %x has no certificate", record.ErrBadRecord, id)
 	}
-	if err := key.ApplyBulkRevocations(func(target []byte) ([]record.BulkRevocation, error) {
-		return record.BulkRevocationsOf(target, x.get.Into)
-	}); err != nil {
-		return nil, err
-	}
 	if key.Retired {
 		h.all = append(h.all, key.Lifecycle)
 	}
@@ -90,14 +86,10 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 		} else if e.Op.Effects.FirstStatus() == ledger.Revoked {
 			continue
 		}
-		entries, err := x.changes(c.LogIndex)
+		entries, err := x.changes(key.Owner, c)
 		if err != nil {
 			return nil, err
 		}
-		entries = append(entries, c.LogIndex, c.Cause) // A bulk revocation has no change record.
-		// A status in advance makes no version, because the publication starts with it.
-		entries = slices.DeleteFunc(entries, func(index uint64) bool { return index < c.LogIndex })
-		slices.Sort(entries)
 		certificates, h.all = append(certificates, entries), append(h.all, entries...)
 	}
 	h.keys = append(h.keys, certificates)
@@ -111,17 +103,43 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 	return nil, nil
 }
 
-// changes finds the entries that changed the status of a publication.
-func (x *index) changes(publication uint64) (found []uint64, err error) {
-	for rec, err := range x.ledger.Records(x.ctx, record.KindChange, record.PublicationKey(publication), nil) {
-		var change uint64
-		if err == nil {
-			_, change, err = record.ParseChangeKey(rec.Key)
-		}
+// changes finds the publication of a certificate and the entries that changed its status, in log order. They end with
+// its first revocation, because a later one can change only the reason.
+func (x *index) changes(owner ledger.OrgID, c record.CertificateInfo) ([]uint64, error) {
+	// A key's report of its compromise leaves no change record in other organisations' records of that key.
+	statuses := map[uint64]ledger.Status{c.Cause: c.Status}
+	for rec, err := range x.ledger.Records(x.ctx, record.KindChange, record.PublicationKey(c.LogIndex), nil) {
 		if err != nil {
-			return nil, fmt.Errorf("reading the changes of entry %d: %w", publication, err)
+			return nil, fmt.Errorf("reading the changes of entry %d: %w", c.LogIndex, err)
 		}
-		found = append(found, change)
+		_, at, err := record.ParseChangeKey(rec.Key)
+		if err != nil {
+			return nil, err
+		}
+		var change record.Change
+		if err := ledger.Decode(rec.Value, &change); err != nil {
+			return nil, fmt.Errorf("reading the change in entry %d: %w", at, err)
+		}
+		statuses[at] = change.Status
+	}
+	// A bulk revocation leaves none either. It shows on a copy of the certificate that nothing else has revoked.
+	untouched := record.Key{Owner: owner, Certificates: []record.CertificateInfo{c}}
+	untouched.Certificates[0].Status = ledger.Good
+	if err := untouched.ApplyBulkRevocations(x.get.BulkRevocations); err != nil {
+		return nil, err
+	}
+	if bulk := untouched.Certificates[0]; bulk.Status == ledger.Revoked {
+		statuses[bulk.Cause] = ledger.Revoked
+	}
+	found := []uint64{c.LogIndex}
+	for _, at := range slices.Sorted(maps.Keys(statuses)) {
+		if at <= c.LogIndex {
+			continue // A status in advance makes no version, because the publication starts with it.
+		}
+		found = append(found, at)
+		if statuses[at] == ledger.Revoked {
+			break
+		}
 	}
 	return found, nil
 }

@@ -1,9 +1,11 @@
 package did
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/quorate-pki/quorate/identity/endpoints"
 	"github.com/quorate-pki/quorate/ledger"
@@ -94,11 +96,15 @@ func (r *resolution) registration(name string) (ledger.OrgID, *entry, error) {
 	return ledger.OrgID{}, nil, unproved("entry %d does not register %s", first.index, name)
 }
 
-// sanction returns Suspended or Retired with the deciding vote, if the members have suspended or ended an organisation.
+// sanction returns Suspended or Retired if an organisation is suspended or ended. The entry is the deciding vote, or
+// the bulk revocation of the organisation.
 func (r *resolution) sanction(name string, id ledger.OrgID) (Status, *entry, error) {
 	entries, err := r.entries("sanction", func(x *index) ([]uint64, error) { return x.sanction(name, id) })
 	if err != nil || len(entries) == 0 {
 		return "", nil, err
+	}
+	if len(entries) == 1 && revokesOrganisation(entries[0], id) {
+		return Suspended, entries[0], nil
 	}
 	if p := approved(entries); p != nil {
 		switch stateSetBy(p, id) {
@@ -109,6 +115,13 @@ func (r *resolution) sanction(name string, id ledger.OrgID) (Status, *entry, err
 		}
 	}
 	return "", nil, unproved("entry %d does not suspend or end %s", entries[0].index, name)
+}
+
+// revokesOrganisation reports whether an entry revokes all of an organisation's keys in bulk, which also suspends it.
+func revokesOrganisation(e *entry, id ledger.OrgID) bool {
+	return e.Op != nil && slices.ContainsFunc(e.Op.Effects.BulkRevocations, func(b ledger.BulkRevocationEffect) bool {
+		return b.Scope == ledger.ScopeOrganisation && bytes.Equal(b.Target, id[:])
+	})
 }
 
 // approved returns the proposal if entries are a proposal and the vote that approved it, and otherwise nil.
@@ -160,7 +173,8 @@ func (x *index) organisation(name string) (*record.Org, error) {
 	return nil, nil
 }
 
-// sanction finds the proposal and the vote that suspended or ended an organisation. It finds none for an active one.
+// sanction finds the proposal and the vote that suspended or ended an organisation, or the bulk revocation that
+// suspended it, whichever came last. It finds nothing for an active one.
 func (x *index) sanction(name string, id ledger.OrgID) (found []uint64, err error) {
 	org, err := x.organisation(name)
 	if err != nil || org == nil || org.State == ledger.OrgActive {
@@ -176,6 +190,11 @@ func (x *index) sanction(name string, id ledger.OrgID) (found []uint64, err erro
 		}
 		if p.State == ledger.ProposalInForce && stateSetBy(&p.Propose, id) == org.State {
 			found = []uint64{binary.BigEndian.Uint64(rec.Key), p.LogIndex}
+		}
+	}
+	if n := len(org.BulkRevocations); n > 0 && org.State == ledger.OrgSuspended {
+		if at := org.BulkRevocations[n-1].LogIndex; found == nil || at > found[1] {
+			return []uint64{at}, nil
 		}
 	}
 	if found == nil {
