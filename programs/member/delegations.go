@@ -35,7 +35,7 @@ func (a *activeResponder) Delegate(ctx context.Context, der []byte) (*wire.Deleg
 	if err != nil {
 		return nil, err
 	}
-	issuer, err := issuerOf(ctx, r.from.reader, cert)
+	issuer, err := issuerOf(ctx, r.from.reader, cert, r.now())
 	if err != nil {
 		return nil, err
 	}
@@ -46,8 +46,12 @@ func (a *activeResponder) Delegate(ctx context.Context, der []byte) (*wire.Deleg
 	return &wire.Delegated{Certificate: hex.EncodeToString(id[:]), Expires: cert.NotAfter}, nil
 }
 
-// issuerOf finds the registered CA that issued a certificate.
-func issuerOf(ctx context.Context, reader record.Reader, cert *x509.Certificate) (*x509.Certificate, error) {
+// issuerOf finds the registered CA that issued a certificate. Responses carry the CA's certificate. So if the CA was
+// renewed with the same key, issuerOf returns the certificate that clients will accept for the longest time.
+func issuerOf(
+	ctx context.Context, reader record.Reader, cert *x509.Certificate, now time.Time,
+) (*x509.Certificate, error) {
+	var best *x509.Certificate
 	for rec, err := range reader.Records(ctx, record.KindCA, nil, nil) {
 		var registered record.CA
 		if err == nil {
@@ -67,11 +71,26 @@ func issuerOf(ctx context.Context, reader record.Reader, cert *x509.Certificate)
 		if !ok {
 			return nil, fmt.Errorf("log entry %d does not register a CA", registered.LogIndex)
 		}
-		if issuer, err := ca.ParseIssuer(done.Certificate); err == nil && ca.CheckSignatureFrom(cert, issuer) == nil {
-			return issuer, nil
+		issuer, err := ca.ParseIssuer(done.Certificate)
+		if err != nil || ca.CheckSignatureFrom(cert, issuer) != nil {
+			continue
+		}
+		if best == nil || remainingValidity(issuer, now) > remainingValidity(best, now) {
+			best = issuer
 		}
 	}
-	return nil, reason.New(reason.DelegationIssuer, "its issuer is %s", cert.Issuer)
+	if best == nil {
+		return nil, reason.New(reason.DelegationIssuer, "its issuer is %s", cert.Issuer)
+	}
+	return best, nil
+}
+
+// remainingValidity returns for how long a certificate stays valid. It is not positive if it is not valid now.
+func remainingValidity(cert *x509.Certificate, now time.Time) time.Duration {
+	if now.Before(cert.NotBefore) {
+		return 0
+	}
+	return cert.NotAfter.Sub(now)
 }
 
 // store stores a responder certificate from a CA, and then starts to use it. After a crash before the file is renamed,
@@ -150,7 +169,7 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 			issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
 		} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil ||
 			existing.NotAfter.Before(cert.NotAfter) {
-			issuers[i].Responder = d.Responder
+			issuers[i] = ocsp.Issuer{Certificate: d.CA, Responder: d.Responder}
 		}
 	}
 	return issuers

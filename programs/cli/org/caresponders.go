@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // responderIssuer issues responder certificates to the members.
@@ -158,6 +159,9 @@ func (d *responderIssuer) exportKeys(ctx context.Context, c *client.Client) erro
 
 // round renews the responder certificates and prints what each node did.
 func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
+	if err := d.checkExpiry(time.Now()); err != nil {
+		return err
+	}
 	cfg := responders.Config{
 		Client:   c,
 		CA:       d.issuer,
@@ -192,6 +196,21 @@ func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	return cli.Exit(cli.ExitNo)
+}
+
+// checkExpiry refuses a CA that has expired, and warns in the last 30 days before that. A responder certificate cannot
+// outlast its CA, although the devices' certificates often do.
+func (d *responderIssuer) checkExpiry(now time.Time) error {
+	const remedy = "renew the CA's certificate with the same key and register it, as docs/guides/gateway/ocsp.md describes"
+	end := d.issuer.NotAfter.UTC().Format(time.RFC3339)
+	if now.After(d.issuer.NotAfter) {
+		return reason.New(reason.CANotActive, "%s expired at %s; %s", d.issuer.Subject, end, remedy)
+	}
+	if now.AddDate(0, 0, 30).After(d.issuer.NotAfter) {
+		fmt.Fprintf(d.err, "warning: %s expires at %s, and OCSP for its certificates ends then; %s\n",
+			d.issuer.Subject, end, remedy)
+	}
+	return nil
 }
 
 // A responderResult is the result of one round, or of --export.
