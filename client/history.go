@@ -79,6 +79,7 @@ func fetchHistory(ctx context.Context, c *Client, device ledger.Hash, at uint64)
 	if err := h.prove(hex.EncodeToString(device[:])); err != nil {
 		return nil, err
 	}
+	at = max(at, max(c.minSize, 1)-1) // the highest log index known to exist
 	if h.out.Size <= at {
 		return nil, reason.New(reason.Stale, "the history covers %d entries, but entry %d is known to exist",
 			h.out.Size, at)

@@ -120,6 +120,10 @@ var (
 		"The file or CSV row does not yield a certificate.")
 	NotInBatch = code(914, "not-in-batch",
 		"The batch has no certificate with this serial.")
+	DeviceNotStopped = code(915, "device-not-stopped",
+		"The device can still be used. Recall it by its serial.")
+	DeviceReworked = code(916, "device-reworked",
+		"The admins have given the board a new key since, so it is left alone. To stop it, recall its new batch or name.")
 )
 
 // Line stations (925-949).
@@ -136,6 +140,8 @@ var (
 		"The station cannot write to its disk. Free some space, and send the same request again.")
 	BatchUnfinished = code(930, "batch-unfinished",
 		"The station began to submit this batch and cannot finish it. Retry, unless the admins have recalled the batch.")
+	BoardRecalled = code(931, "board-recalled",
+		"The board is recalled. Take it off the line, because only the admins can bring it back.")
 )
 
 // Admins and secrets of a service (1600-1619).

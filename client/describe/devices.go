@@ -62,6 +62,9 @@ func (n Names) advanceStatus(op *ledger.AdvanceStatus) *Description {
 		many = counted("%[2]s %[1]s unpublished certificates in advance", op.Action)
 	}
 	x.add("organisation", "%s", n.orgName(op.Owner)).add("reason", "%s", ledger.ReasonName(op.Reason))
+	if op.Action == ledger.Revoke && op.Scope == ledger.ScopeKey {
+		x.add("effect", "the key never returns, but its serial stays free for another key")
+	}
 	if op.Invalidity != nil {
 		x.add("invalid since", "%s", timestamp(op.Invalidity.Time()))
 	}

@@ -27,8 +27,8 @@ func newBench() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cli.Durations(cmd.Flags()) },
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
-	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(),
-		newBenchScenarios(),
+	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newBenchRecall(), newStep(), newBenchRevoke(), newBenchOCSP(),
+		newBenchContract(), newBenchScenarios(),
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), childCommand("serve", 1, serviceChild))
 	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(),
 		childCommand("serve-bare", 1, bareChild), childCommand("serve-members", 2, memberChild))

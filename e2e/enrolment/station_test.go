@@ -69,6 +69,7 @@ quorate batch check station/batches/*.batch`
 	s.run(verify, `certificate status is good`)
 	s.run(`K=q/orgs/acme-cells; quorate cert revoke --signer $K/admin-1.key --signer $K/admin-2.key ACME-000001.pem`)
 	s.eventually(verify+` || true`, `certificate was revoked`)
+	s.run(`quorate batch revoke $VENDOR --range ACME-000001..ACME-000002 station`, `2 items: 2 revoked`)
 	s.fails(`sed 's|"ocsp_url": "[^"]*",||' station.json > old.json; quorate batch station --config old.json --check`,
 		`ocsp_url are required`)
 }

@@ -95,7 +95,7 @@ func TestSubmitHoldsBackSharedKeys(t *testing.T) {
 	}
 
 	var file bytes.Buffer
-	testkit.Check(t, f.Drop(t.Context(), &file, x.line.LineKey,
+	testkit.Check(t, f.Drop(t.Context(), &file, t.TempDir(), x.line.LineKey,
 		Selection{"ACME-4": false, "ACME-6": false, "ACME-9": false}, got.add))
 	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-4 accepted", "ACME-6 accepted", "ACME-7 accepted",
 		"ACME-9 "+reason.NotInBatch.String())
@@ -157,13 +157,18 @@ func TestPartOfALotWithOneSubject(t *testing.T) {
 	var got tally
 	sent, receipts := 0, bytes.NewReader(testkit.Must(os.ReadFile(x.receipts)))
 	recall := func(only Selection) error {
-		send := func(bodies [][]byte) ([]ledger.Verdict, error) { sent += len(bodies); return nil, nil }
-		return Recall(ctx, f, RecallConfig{Client: x.Net.Client, Only: only, Send: send}, got.add)
+		boards := NewBoards(x.Net.Client, x.registration(t).Owner, only)
+		if err := boards.AddFile(ctx, f); err != nil {
+			return err
+		}
+		bodies, err := NewRecall(boards, ledger.Unspecified).Plan(ctx, got.add)
+		sent += len(bodies)
+		return err
 	}
 	var file bytes.Buffer
 	for i, err := range []error{
 		recall(Selection{"Plug": false}),
-		f.Drop(ctx, &file, x.line.LineKey, Selection{"Plug": false}, got.add),
+		f.Drop(ctx, &file, t.TempDir(), x.line.LineKey, Selection{"Plug": false}, got.add),
 		FindReceipts(receipts, []string{"Plug"}, func(string, Receipt) error { return nil }),
 	} {
 		if code, _ := reason.CodeOf(err); code != reason.DuplicateSerial || sent != 0 {
@@ -172,8 +177,8 @@ func TestPartOfALotWithOneSubject(t *testing.T) {
 	}
 	third := fmt.Sprintf("%x", keys[2])
 	testkit.Check(t, recall(Selection{devices[1]: false, third: false}))
-	got.expect(t, "Plug accepted", "Plug accepted")
-	testkit.Check(t, f.Drop(ctx, &file, x.line.LineKey, Selection{third: false}, got.add))
+	got.expect(t, devices[1]+" accepted", devices[2]+" accepted")
+	testkit.Check(t, f.Drop(ctx, &file, t.TempDir(), x.line.LineKey, Selection{third: false}, got.add))
 	got.expect(t, "Plug accepted")
 	var found ledger.Hash
 	testkit.Check(t, FindReceipts(receipts, devices[1:2], func(_ string, r Receipt) error {

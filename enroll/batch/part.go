@@ -79,8 +79,7 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 			}
 			if picked[p.first+i] {
 				if other := cmp.Or(named[it.Serial], device); other != device {
-					return nil, reason.New(reason.DuplicateSerial, "%q names both %s and %s; list such values instead",
-						it.Serial, other, device)
+					return nil, sharedSubject(it.Serial, other, device)
 				}
 				named[it.Serial] = device
 			}
@@ -91,6 +90,11 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 	return picked, nil
 }
 
+// sharedSubject returns the error for an entry of a selection that names two devices.
+func sharedSubject(entry, first, second string) error {
+	return reason.New(reason.DuplicateSerial, "%q names both %s and %s; list such values instead", entry, first, second)
+}
+
 // reportMissing reports the serials that take has not seen.
 func (only Selection) reportMissing(sink Sink) (err error) {
 	for _, serial := range slices.Sorted(maps.Keys(only)) {
@@ -99,168 +103,6 @@ func (only Selection) reportMissing(sink Sink) (err error) {
 		}
 	}
 	return err
-}
-
-// A change is the operation for one device, or only the reason why there is none.
-type change struct {
-	Result
-	body []byte
-}
-
-// A changer applies one kind of operation to devices of a batch.
-type changer struct {
-	// decide returns the change for the certificate der. d is nil if the nodes report that it is not published.
-	decide func(d *client.Device, der []byte) change
-	// send receives the operations of one transaction. It returns their verdicts, or nil if it did not submit them.
-	send func(bodies [][]byte) ([]ledger.Verdict, error)
-}
-
-// run changes the selected devices, and reports each serial to sink.
-func (x changer) run(ctx context.Context, c *client.Client, f *File, only Selection, sink Sink) error {
-	picked, err := only.pick(ctx, f, c)
-	if err != nil {
-		return err
-	}
-	var unreadable error
-	selected := func(yield func(Item) bool) {
-		n := 0
-		for it, err := range f.Items() {
-			if unreadable = err; err != nil || picked[n] && !yield(it) {
-				return
-			}
-			n++
-		}
-	}
-	work := func(ctx context.Context, items []Item) ([]change, error) { return x.prepare(ctx, c, items) }
-	seen := newIndex()
-	err = pipeline(ctx, inFlight, chunks(selected, maxSliceItems), work, func(changes []change) error {
-		// Two certificates of one device may need only one operation.
-		return x.apply(slices.DeleteFunc(changes, func(d change) bool {
-			return d.body != nil && seen.add(d.body, 1) != 0
-		}), sink)
-	})
-	if err = cmp.Or(err, unreadable); err != nil {
-		return err
-	}
-	return only.reportMissing(sink)
-}
-
-func (x changer) prepare(ctx context.Context, c *client.Client, items []Item) ([]change, error) {
-	ders := make([][]byte, len(items))
-	for i, it := range items {
-		ders[i] = it.DER
-	}
-	var devices []*client.Device
-	err := c.Retry(ctx, func() (err error) {
-		devices, err = c.DevicesOf(ctx, ders)
-		return err
-	})
-	out := make([]change, len(devices))
-	for i, d := range devices {
-		out[i] = x.decide(d, ders[i])
-		out[i].Serial = items[i].Serial
-	}
-	return out, err
-}
-
-func (x changer) apply(changes []change, sink Sink) (err error) {
-	var bodies [][]byte
-	var verdicts []ledger.Verdict
-	for _, d := range changes {
-		if d.body != nil {
-			bodies = append(bodies, d.body)
-		}
-	}
-	if len(bodies) > 0 {
-		verdicts, err = x.send(bodies)
-	}
-	for _, d := range changes {
-		if d.body != nil && len(verdicts) > 0 {
-			d.Code, d.LogIndex, verdicts = verdicts[0].Code, verdicts[0].LogIndex, verdicts[1:]
-		}
-		if err == nil {
-			err = sink(d.Result)
-		}
-	}
-	return err
-}
-
-// RecallConfig describes the revocation of a part of a batch.
-type RecallConfig struct {
-	Client *client.Client
-	Only   Selection
-	Reason uint64       // RFC 5280 section 5.3.1
-	Owner  ledger.OrgID // the batch's organisation
-	// Send receives the operations of one transaction at a time. It returns their verdicts, or nil if it did not submit
-	// them.
-	Send func(bodies [][]byte) ([]ledger.Verdict, error)
-}
-
-// Recall revokes the certificates that a batch has for the selected serials. It revokes those that are not published in
-// advance, because a device can publish its own CA-issued certificate later. A certificate that is already revoked
-// counts as done, so Recall may be called again after an interruption.
-func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
-	decide := func(d *client.Device, der []byte) change {
-		if d == nil {
-			return revokeInAdvance(der, cfg)
-		}
-		cert := d.Certificate(der)
-		if cert.Status == ledger.Revoked {
-			return change{Result: Result{Code: reason.AlreadyRevoked}}
-		}
-		return change{
-			body: ledger.EncodeBody(ledger.OpStatus,
-				ledger.StatusChange{
-					Action:   ledger.Revoke,
-					Scope:    ledger.ScopeCertificate,
-					Target:   d.Key,
-					LogIndex: &cert.LogIndex,
-					Reason:   cfg.Reason,
-				}),
-		}
-	}
-	return changer{decide, cfg.Send}.run(ctx, cfg.Client, f, cfg.Only, func(r Result) error {
-		if r.Code == reason.AlreadyRevoked {
-			r.Code, r.Detail = reason.Accepted, "already revoked"
-		}
-		return sink(r)
-	})
-}
-
-// revokeInAdvance returns the change for a certificate that the nodes deny. If they lie, the ledger refuses it with
-// reason.TargetPublished.
-func revokeInAdvance(der []byte, cfg RecallConfig) change {
-	cert, err := profile.Read(der)
-	if err != nil {
-		return change{Result: Result{Code: reason.UnreadableItem}}
-	}
-	return change{Result{Detail: "not published"}, ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
-		Owner: cfg.Owner, Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: cert.TBSHash,
-		Reason: cfg.Reason,
-	})}
-}
-
-// Missed reports each item of f to sink. It refuses the certificates that a bulk revocation of the batch with the given
-// id leaves usable. Those that the owner has published outside the batch get reason.NotInBatch. Those that nobody has
-// published get reason.UnknownCertificate. Another batch can still publish them, and a device can publish its own
-// CA-issued one.
-//
-// Only a person can decide whether to revoke them: the holder of the line key can copy any certificate into the file.
-func Missed(ctx context.Context, f *File, c *client.Client, owner ledger.OrgID, id ledger.BatchID, sink Sink) error {
-	decide := func(d *client.Device, der []byte) (x change) {
-		if d == nil {
-			if _, err := profile.Read(der); err == nil {
-				x.Code, x.Detail = reason.UnknownCertificate, "not published yet"
-			}
-			return x
-		}
-		cert := d.Certificate(der)
-		if in := cert.Effects.Batch; d.Owner == owner && cert.Status != ledger.Revoked && (in == nil || *in != id) {
-			x.Code, x.Detail = reason.NotInBatch, "published outside the batch, as "+d.Serial
-		}
-		return x
-	}
-	return changer{decide: decide}.run(ctx, c, f, nil, sink)
 }
 
 // Revoked reports whether a batch has been revoked in bulk. It verifies the answer true against the log. Nothing proves
@@ -290,8 +132,10 @@ func revokedAt(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, 
 
 // Drop writes a copy of the batch without the selected serials, and reports each to sink. The copy has the same id, and
 // line signs it. Drop also leaves out every device whose key is repeated, because the last of them would otherwise
-// look sound.
-func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only Selection, sink Sink) error {
+// look sound. It saves the certificates that it leaves out in the directory removed; see [KeepRemoved].
+func (f *File) Drop(
+	ctx context.Context, out io.Writer, removed string, line ledger.Signer, only Selection, sink Sink,
+) error {
 	repeated, err := f.repeatedKeys(ctx, nil, keysPerPass)
 	if err != nil {
 		return err
@@ -308,6 +152,7 @@ func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only
 	if err != nil {
 		return err
 	}
+	var gone []Item
 	for _, p := range f.extents {
 		s, err := f.slice(p)
 		if err != nil {
@@ -322,6 +167,10 @@ func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only
 				dropped = append(dropped, Result{Serial: it.Serial})
 			} else {
 				kept = append(kept, it)
+				continue
+			}
+			if _, err := profile.Read(it.DER); err == nil {
+				gone = append(gone, it)
 			}
 		}
 		if s.Items, w.count = kept, w.count+len(kept); dropped == nil {
@@ -335,6 +184,11 @@ func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only
 	}
 	if w.count == 0 {
 		return errors.New("the batch would be empty")
+	}
+	for _, it := range gone {
+		if err := KeepRemoved(removed, it); err != nil {
+			return err
+		}
 	}
 	return cmp.Or(only.reportMissing(sink), w.Close())
 }

@@ -65,26 +65,38 @@ func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now tim
 	} else if err != nil {
 		return nil, fmt.Errorf("reading the quotas: %w", err)
 	}
-	var out quotas
-	for _, h := range []struct {
-		name       string
-		id         []byte
-		day, total uint64
-	}{
-		{fmt.Sprintf("line key %x", line), line[:], v.Line.QuotaDay, v.Line.QuotaTotal},
-		{"organisation " + v.Organisation.Name, v.Line.Owner[:], v.Organisation.QuotaDay, v.Organisation.QuotaTotal},
-	} {
-		var u record.Usage
-		if _, err := record.GetterOf(ctx, c).Into(record.KindUsage, h.id, &u); err != nil {
-			return nil, fmt.Errorf("reading the quotas: %w", err)
-		}
-		if u.Day != ledger.MillisOf(now).Day() {
-			u.Published = 0
-		}
-		ofLine := len(out) == 0
-		out = append(out, Quota{h.name, ofLine, true, h.day, u.Published},
-			Quota{h.name, ofLine, false, h.total, u.Total})
+	ofLine, err := readUsage(ctx, c, fmt.Sprintf("line key %x", line), line[:], v.Line.QuotaDay, v.Line.QuotaTotal, now)
+	if err != nil {
+		return nil, err
 	}
+	ofOwner, err := readOwnerQuotas(ctx, c, v.Line.Owner, now)
+	if err != nil {
+		return nil, err
+	}
+	return append(ofLine, ofOwner...), nil
+}
+
+func readOwnerQuotas(ctx context.Context, c *client.Client, owner ledger.OrgID, now time.Time) (quotas, error) {
+	var org record.Org
+	if _, err := record.GetterOf(ctx, c).Into(record.KindOrg, owner[:], &org); err != nil {
+		return nil, fmt.Errorf("reading the quotas: %w", err)
+	}
+	return readUsage(ctx, c, "organisation "+org.Name, owner[:], org.QuotaDay, org.QuotaTotal, now)
+}
+
+// readUsage returns the daily and the total quota of the line key or the organisation with the given id.
+func readUsage(
+	ctx context.Context, c *client.Client, holder string, id []byte, day, total uint64, now time.Time,
+) (quotas, error) {
+	var u record.Usage
+	if _, err := record.GetterOf(ctx, c).Into(record.KindUsage, id, &u); err != nil {
+		return nil, fmt.Errorf("reading the quotas: %w", err)
+	}
+	if u.Day != ledger.MillisOf(now).Day() {
+		u.Published = 0
+	}
+	ofLine := len(id) == len(ledger.Hash{})
+	out := quotas{{holder, ofLine, true, day, u.Published}, {holder, ofLine, false, total, u.Total}}
 	return slices.DeleteFunc(out, func(q Quota) bool { return q.Limit == ledger.OwnerQuota }), nil
 }
 

@@ -17,8 +17,11 @@ type Result struct {
 	Detail   string // the offending value, if known, or a remark on a success
 	LogIndex uint64 // the index of the log entry, or 0
 	Device   string // the serial on the ledger, if the CA's registration derives it
-	// Advance is the status in advance with which the certificate started, or ledger.NoStatus if it started good.
-	Advance ledger.Status
+	// Status is set if the certificate is published, but is revoked or suspended. The receipts file has the status with
+	// which it started.
+	Status ledger.Status
+	// Warning says what the user must know about a success. The receipts file does not have it.
+	Warning string `cbor:"-"`
 }
 
 // A Sink receives results in the order of the items, from one goroutine. An error stops the work.

@@ -81,6 +81,7 @@ type Review struct {
 	Replaced  int           `json:"replaced"`  // devices that get a new key
 	Sold      int           `json:"sold"`      // those of them that another organisation holds
 	Activated int           `json:"activated"` // those of them that lose their activation
+	Revived   int           `json:"revived"`   // those of them that are revoked, and become good again
 }
 
 // Review looks up the devices whose keys the batch would replace, and reports each item to sink. It changes nothing.
@@ -127,6 +128,10 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 	res := Result{Serial: serial, Detail: fmt.Sprintf("replaces key %x", d.KeyID)}
 	r.Replaced++
 	r.Approval.Before = max(r.Approval.Before, d.LastEvent+1, d.LastChange+1)
+	if d.Status == ledger.Revoked {
+		r.Revived++
+		res.Detail += "; revives the revoked device"
+	}
 	if d.Holder != d.Owner {
 		r.Sold, res.Detail = r.Sold+1, res.Detail+"; organisation "+d.Holder.String()+" holds the device"
 		if byCA {

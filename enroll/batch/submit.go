@@ -25,7 +25,8 @@ type Submitter struct {
 	Client *client.Client
 	// Uploader is the batch's line key, or a service key of the same organisation with the upload right.
 	Uploader ledger.Signer
-	// Countersigners are admins of the organisation. They are needed only if the line key or the CA is revoked.
+	// Countersigners are admins of the organisation. They are needed if the line key or the CA is revoked. With them,
+	// the batch also brings stopped devices back, so show them [File.Revivals] first.
 	Countersigners []ledger.Signer
 	Now            func() time.Time
 }
@@ -36,7 +37,7 @@ type Submitter struct {
 //
 // Submit may be interrupted at any point and called again. It skips the slices that the receipts file has in full, and
 // sends the others again, so that items which were refused get another chance. A certificate that an earlier run
-// published has the same result as one that this run publishes.
+// published has the same result as one that this run publishes, unless it has been revoked or suspended since.
 func (s *Submitter) Submit(
 	ctx context.Context, f *File, receiptsPath string, sink Sink,
 ) (short []Shortfall, err error) {
@@ -65,7 +66,7 @@ func (s *Submitter) Submit(
 				refused.add(done.byCA)
 			}
 		}
-		return sink.all(done.Results)
+		return sink.all(done.current)
 	})
 	// The refusal of a whole transaction is not on the log, and callers give a revoked batch up for good.
 	if code, _ := reason.CodeOf(err); code == reason.BatchRevoked {
@@ -86,6 +87,7 @@ type upload struct {
 	f        *File
 	channel  ledger.Hash
 	owner    ledger.OrgID
+	keys     *client.KeyReader
 	repeated []bool // for each item, whether another device has its key
 
 	quotaUsedUp atomic.Bool // the ledger has refused an item of this run because of a quota
@@ -96,7 +98,7 @@ type upload struct {
 }
 
 func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err error) {
-	u = &upload{Submitter: s, f: f}
+	u = &upload{Submitter: s, f: f, keys: s.Client.KeyReader()}
 	if u.channel, err = s.Client.Channel(ctx); err != nil {
 		return nil, err
 	}
@@ -114,7 +116,8 @@ func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err erro
 // submitted is the outcome of a slice in this run.
 type submitted struct {
 	journalRecord
-	changed bool // the receipts file does not have these results
+	current []Result // the results, with the present statuses
+	changed bool     // the receipts file does not have these results
 	byCA    bool
 }
 
@@ -125,7 +128,8 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 	}
 	if earlier != nil && !slices.ContainsFunc(earlier, func(r Result) bool { return !r.Code.OK() }) &&
 		!slices.Contains(u.repeated[p.first:][:p.count], true) {
-		return &submitted{journalRecord: journalRecord{Results: earlier}}, nil
+		current, err := u.withStatuses(ctx, earlier, nil)
+		return &submitted{current: current}, err
 	}
 	part, err := u.f.slice(p)
 	if err != nil {
@@ -136,6 +140,10 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 		return nil, err
 	}
 	done := &submitted{journalRecord: journalRecord{Slice: p.digest, Results: results}, byCA: part.CA != nil}
+	done.current, err = u.withStatuses(ctx, results, outcomes)
+	if err != nil {
+		return nil, err
+	}
 	if done.changed = !slices.Equal(done.Results, earlier); !done.changed {
 		return done, nil
 	}
@@ -189,7 +197,7 @@ func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall
 			// The ledger accepts a second certificate if it has both the serial and the key of the first.
 			if bySerial, byKey := seen.add(it.cert); bySerial != 0 && bySerial != byKey {
 				it.markDuplicate(bySerial)
-			} else if it.cert != nil {
+			} else if it.cert != nil && it.Status == ledger.NoStatus { // A status in advance has paid already.
 				needed.add(it.cert.Issued())
 				it.Code, it.Detail = left.take(it.cert.Issued())
 			}
@@ -210,6 +218,10 @@ func (u *upload) trySlice(ctx context.Context, p extent) ([]checked, error) {
 		return nil, err
 	}
 	outcomes, all, err := u.send(ctx, p, part, (*client.Publisher).Try)
+	if err != nil {
+		return nil, err
+	}
+	all, err = u.forecast(ctx, part.Items, all, outcomes)
 	if err != nil {
 		return nil, err
 	}
@@ -307,7 +319,7 @@ func results(ctx context.Context, f *File, p *client.Publisher, outcomes []clien
 				out[i].Code = reason.Accepted
 			}
 			if first := o.Found.Effects.FirstStatus(); first != ledger.Good {
-				out[i].Advance, out[i].Detail = first, fmt.Sprintf("published, but %s in advance", first)
+				out[i].Status, out[i].Detail = first, fmt.Sprintf("published, but %s in advance", first)
 			}
 		}
 	}

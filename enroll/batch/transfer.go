@@ -2,6 +2,7 @@ package batch
 
 import (
 	"context"
+	"slices"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
@@ -19,15 +20,72 @@ type TransferConfig struct {
 // Transfers returns the encoded operations that transfer the devices of a batch, and reports each serial to sink. A
 // device that is not published, not good, or not held by From is left out.
 func Transfers(ctx context.Context, f *File, cfg TransferConfig, sink Sink) (all [][]byte, _ error) {
-	collect := func(bodies [][]byte) ([]ledger.Verdict, error) {
-		all = append(all, bodies...)
-		return nil, nil
+	picked, err := cfg.Only.pick(ctx, f, cfg.Client)
+	if err != nil {
+		return nil, err
 	}
-	err := changer{cfg.transfer, collect}.run(ctx, cfg.Client, f, cfg.Only, sink)
-	return all, err
+	work := func(ctx context.Context, p extent) ([]change, error) {
+		s, err := f.slice(p)
+		if err != nil {
+			return nil, err
+		}
+		return cfg.prepare(ctx, s.Items, picked[p.first:])
+	}
+	seen := newIndex()
+	err = pipeline(ctx, inFlight, slices.Values(f.extents), work, func(changes []change) error {
+		for _, x := range changes {
+			if x.body != nil {
+				if seen.add(x.body, 1) != 0 {
+					continue // Two certificates of one device need only one operation.
+				}
+				all = append(all, x.body)
+			}
+			if err := sink(x.Result); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, cfg.Only.reportMissing(sink)
 }
 
-func (cfg *TransferConfig) transfer(d *client.Device, _ []byte) (x change) {
+// A change is the transfer of one device, or only the reason why there is none.
+type change struct {
+	Result
+	body []byte
+}
+
+// prepare returns the changes for the picked items.
+func (cfg *TransferConfig) prepare(ctx context.Context, items []Item, picked []bool) ([]change, error) {
+	var serials []string
+	var ders [][]byte
+	for i, it := range items {
+		if picked[i] {
+			serials = append(serials, it.Serial)
+			ders = append(ders, it.DER)
+		}
+	}
+	var devices []*client.Device
+	err := cfg.Client.Retry(ctx, func() (err error) {
+		devices, err = cfg.Client.DevicesOf(ctx, ders)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	changes := make([]change, len(devices))
+	for i, d := range devices {
+		changes[i] = cfg.transfer(d)
+		changes[i].Serial = serials[i]
+	}
+	return changes, nil
+}
+
+// transfer returns the change for a device, which is nil if the nodes report that it is not published.
+func (cfg *TransferConfig) transfer(d *client.Device) (x change) {
 	switch {
 	case d == nil:
 		x.Code = reason.UnknownCertificate

@@ -7,6 +7,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca"
@@ -25,7 +27,7 @@ type Request struct {
 	Certificate string `json:"certificate,omitempty"` // self-issued
 }
 
-// An Answer is the certificate of a device. It is the same for every repetition of a request.
+// An Answer is the certificate of a device. It is the same for every repetition of a request, until a recall.
 type Answer struct {
 	Serial      string `json:"serial"`
 	Certificate string `json:"certificate"`      // PEM
@@ -64,6 +66,9 @@ func (s *Station) accept(ctx context.Context, in Request) (Answer, error) {
 	if answer, known, err := s.repeated(ctx, d); known || err != nil {
 		return answer, err
 	}
+	if err := s.checkNotRecalled(ctx, d); err != nil {
+		return Answer{}, err
+	}
 	der, issuer, issuerID := d.der, []byte(nil), any(nil)
 	if d.csr != nil {
 		if der, err = s.issuer.Issue(d.csr, d.serial, s.Now()); err != nil {
@@ -82,6 +87,11 @@ func (s *Station) accept(ctx context.Context, in Request) (Answer, error) {
 	}
 	if !stored { // A concurrent request was faster, so this certificate never leaves the station.
 		return s.accept(ctx, in)
+	}
+	// A removed board that returns with its key is no longer one for the admins to revoke.
+	err = os.Remove(batch.RemovedPath(s.cfg.statePath(removedDir), batch.Item{Serial: d.serial, DER: der}))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.Log.Error("a board has returned, but is still listed as removed", "serial", d.serial, "error", err)
 	}
 	return newAnswer(d.serial, der, issuer), nil
 }
@@ -145,6 +155,9 @@ func (s *Station) repeated(ctx context.Context, d device) (_ Answer, known bool,
 	if bytes.Equal(rows[0].key, d.key) {
 		first = rows[0]
 	}
+	if err := s.noticeRecall(ctx, &first); err != nil {
+		return Answer{}, true, err
+	}
 	switch {
 	case !bytes.Equal(first.key, d.key):
 		err = reason.New(reason.DuplicateSerial, "%s has another key, and is %s; a supervisor can remove it",
@@ -153,6 +166,8 @@ func (s *Station) repeated(ctx context.Context, d device) (_ Answer, known bool,
 		err = reason.New(reason.DuplicateKey, "%s", first.Detail)
 	case first.Serial != d.serial:
 		err = s.holdBack(ctx, first.Serial, d)
+	case first.State == "recalled", first.Code == reason.BatchRevoked:
+		err = reason.New(reason.BoardRecalled, "%s: %s", d.serial, first.Detail)
 	case d.csr == nil && !bytes.Equal(first.der, d.der), d.csr != nil && first.issuer == nil:
 		err = reason.New(reason.DuplicateSerial,
 			"%s has another certificate for this key; fetch that one, or have a supervisor remove it", d.serial)

@@ -33,7 +33,7 @@ func (s *Station) newAPI() http.Handler {
 	admin.Add(api, route("POST /v1/certificates/release", "certificate.release", RoleSupervisor,
 		"Stop holding a device back."), s.release)
 	admin.Add(api, route("POST /v1/certificates/remove", "certificate.remove", RoleSupervisor,
-		"Forget a device. This revokes nothing."), s.remove)
+		"Forget a device, and save its certificate for the admins to revoke."), s.remove)
 	admin.Add(api, route("GET /v1/status", "station.status", RoleLine, "Count the certificates that wait."), s.status)
 	return api
 }
@@ -53,7 +53,8 @@ func (s *Station) authenticate(r *http.Request) (context.Context, admin.Admin, e
 type Record struct {
 	Answer
 	// State is queued, then batched, and then published or refused. If another device has the same key, it is held, or
-	// revoke if the certificate was in a batch file and so may be on the log.
+	// revoke if the certificate was in a batch file and so may be on the log. It is recalled once the station has seen
+	// that the ledger has revoked the certificate or stopped the board.
 	State    string      `json:"state"`
 	Client   string      `json:"client"`
 	Accepted time.Time   `json:"accepted"`
@@ -61,7 +62,8 @@ type Record struct {
 	Code     reason.Code `json:"code,omitempty"` // why it is refused or held back
 	Detail   string      `json:"detail,omitempty"`
 	LogIndex uint64      `json:"log_index,omitempty"`
-	Receipt  string      `json:"receipt,omitempty"` // a C2SP tlog-proof; lists leave it out
+	Receipt  string      `json:"receipt,omitempty"`   // a C2SP tlog-proof; lists leave it out
+	NextStep string      `json:"next_step,omitempty"` // after a removal: what the admins must do
 }
 
 // openStates returns the states of certificates that wait for the ledger or for a person.
@@ -113,8 +115,14 @@ func (s *Station) find(ctx context.Context, in Device) (row, error) {
 
 func (s *Station) show(ctx context.Context, in Device) (Record, error) {
 	r, err := s.find(ctx, in)
-	if err != nil || r.State != "published" {
-		return r.record(), err
+	if err != nil {
+		return Record{}, err
+	}
+	if err := s.noticeRecall(ctx, &r); err != nil {
+		return Record{}, err
+	}
+	if r.State != "published" {
+		return r.record(), nil
 	}
 	f, err := os.Open(s.batchPath(r.Batch, ".receipts"))
 	if err != nil {
@@ -178,6 +186,14 @@ func (s *Station) remove(ctx context.Context, in Device) (Record, error) {
 	r, err := s.find(ctx, in)
 	if err != nil {
 		return Record{}, err
+	}
+	if r.State != "recalled" {
+		dir := s.cfg.statePath(removedDir)
+		if err := batch.KeepRemoved(dir, batch.Item{Serial: r.Serial, DER: r.der}); err != nil {
+			return Record{}, reason.New(reason.NotStored, "%v", err)
+		}
+		r.NextStep = "The board can still use its certificate. To stop it for ever, the admins run: " +
+			"quorate cert revoke --scope key --signer KEY... " + dir
 	}
 	s.Log.Info("removing a device", "serial", in.Serial, "state", r.State, "client", admin.Caller(ctx).Name)
 	return r.record(), store.Transact(ctx, s.db, func(tx *store.Tx) error {

@@ -211,6 +211,7 @@ func (s *Station) upload(ctx context.Context, id string) error {
 		return fmt.Errorf("batch %s: %w", id, err)
 	}
 	s.confirmed.Store(now.UnixMilli())
+	s.lookupFailed.Store(0)
 	return s.storeResults(ctx, f, results)
 }
 
@@ -253,6 +254,10 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 	err := store.Transact(ctx, s.db, func(tx *store.Tx) error {
 		for i, r := range results {
 			switch {
+			case showsRecall(r):
+				tx.Change(`UPDATE certificates SET state = 'recalled', code = $3, detail = $4, log_index = $5
+					WHERE key = $1 AND batch = $2 AND state IN ('batched', 'refused', 'published')`,
+					keys[i], id, reason.BoardRecalled, cmp.Or(r.Detail, r.Code.String()), r.LogIndex)
 			case r.Code.OK(): // A certificate that was held back meanwhile keeps its state.
 				tx.Change(`UPDATE certificates SET state = IIF(state IN ('batched', 'refused'), 'published', state),
 					log_index = $3, label = $4,
@@ -301,7 +306,7 @@ func (s *Station) removeOld(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.retire(ctx, ids, `DELETE FROM certificates WHERE batch = $1 AND +state = 'published'`,
+	return s.retire(ctx, ids, `DELETE FROM certificates WHERE batch = $1 AND +state IN ('published', 'recalled')`,
 		`DELETE FROM batches WHERE id = $1`)
 }
 

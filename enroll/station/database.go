@@ -13,6 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
+const databaseName = "station.db"
+
 // schema creates the tables. Times are Unix milliseconds. Record describes the states of a certificate.
 //
 // A batch is closed and then uploaded. A closed batch that must not be uploaded becomes stale, and the station then
@@ -42,7 +44,7 @@ func openDatabase(cfg *Config) (*store.DB, error) {
 	if err := os.MkdirAll(cfg.statePath(batchesDir), 0o700); err != nil {
 		return nil, err
 	}
-	db, err := servicedb.Connect(cfg.statePath("station.db"))
+	db, err := servicedb.Connect(cfg.statePath(databaseName))
 	if err != nil {
 		return nil, err
 	}

@@ -52,6 +52,9 @@ type Station struct {
 	// when the line key expires, in Unix milliseconds; 0 if never or unknown
 	keyEnds atomic.Uint64
 	failure atomic.Pointer[uploadFailure] // nil if the last upload worked
+
+	owner        atomic.Pointer[ledger.OrgID] // of the line key; nil until a node has shown it
+	lookupFailed atomic.Int64                 // when keyState last got no answer, in Unix milliseconds
 }
 
 // Start starts a station. It needs neither a node nor a valid trust policy. The caller must call Stop or Wait.

@@ -39,6 +39,7 @@ func (a *api) v1(r routes) {
 	r.post("/status", a.statuses, reason.BadRequest, reason.NotFound, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.post("/certificates", a.certificates, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.attested().post("/devices", a.devices, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
+	r.post("/keys", a.keys, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.get("/epoch", a.epoch, reason.NotFound)
 	r.get("/peers", a.peers, reason.NotFound)
 	r.get("/handovers/{index}", a.handover, reason.BadRequest, reason.NotFound, reason.HandoverUnproved)

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
@@ -65,6 +66,13 @@ func DescribeNewKey(ctx context.Context, c *client.Client, key ledger.Hash, at u
 	return ""
 }
 
+// WarnOfSkipped names the nodes that have not confirmed what a command reports about devices.
+func WarnOfSkipped(w io.Writer, keys *client.KeyReader) {
+	for _, node := range keys.Skipped() {
+		PrintLine(w, "quorate: %s gave no valid answer, so it has not confirmed the state of the devices", node)
+	}
+}
+
 // HistoryOfCertificate returns the verified history of the device that has or had the key of a DER certificate.
 func HistoryOfCertificate(ctx context.Context, c *client.Client, der []byte) (*client.VerifiedHistory, error) {
 	key, err := c.TargetOf(ctx, der)
@@ -90,6 +98,20 @@ func currentActivation(l *client.VerifiedHistory) *verify.VerifiedStatus {
 		return l.Activations[n-1]
 	}
 	return nil
+}
+
+// KeepsEnrolling reports whether a device has a good activation that is independent of its vendor.
+func KeepsEnrolling(l *client.VerifiedHistory) bool {
+	activation := currentActivation(l)
+	if activation == nil || activation.Status != ledger.Good || l.Holder == l.Owner {
+		return false
+	}
+	for _, e := range l.Lifecycle {
+		if e.LogIndex == activation.LogIndex {
+			return e.Lifecycle.Independent
+		}
+	}
+	return false
 }
 
 // DescribeCustody describes in one line which organisation holds a device, and whether the device is activated or

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
@@ -51,7 +52,8 @@ func IsDeviceName(ctx context.Context, arg string) bool {
 // [IsDeviceName]).
 //
 // A node cannot substitute another device: the client verifies the organisation's registration and each certificate's
-// receipt, and the Resolver checks the owner and serial. A node can still omit a device's newest log entries.
+// receipt, and the Resolver checks the owner and serial. A node can omit a device's newest log entries, so the
+// Resolver asks all of them.
 type Resolver struct {
 	Client *client.Client
 	Notes  io.Writer // receives a line that says which certificate was chosen, usually standard error
@@ -106,7 +108,7 @@ func (r *Resolver) find(ctx context.Context, org, serial string, kinds ...uint8)
 		return nil, err
 	}
 	for _, kind := range kinds {
-		history, err := r.Client.History(ctx, ledger.Device(owner, kind, serial), 0)
+		history, err := r.fullestHistory(ctx, ledger.Device(owner, kind, serial))
 		if errors.Is(err, ledger.ErrNotFound) {
 			continue
 		}
@@ -120,6 +122,30 @@ func (r *Resolver) find(ctx context.Context, org, serial string, kinds ...uint8)
 	}
 	return nil, reason.New(reason.UnknownCertificate,
 		"the node reports that %s has published no certificate for %s (unverified)", org, serial)
+}
+
+// fullestHistory asks every node for a device's history, and returns the one that leaves out the least.
+func (r *Resolver) fullestHistory(ctx context.Context, device ledger.Hash) (*client.VerifiedHistory, error) {
+	fullest, err := r.Client.History(ctx, device, 0)
+	if err != nil {
+		return nil, err
+	}
+	for _, source := range r.Client.Sources()[1:] {
+		other, err := source.History(ctx, device, 0)
+		if err != nil {
+			continue // The answers so far are verified, and remain.
+		}
+		if slices.Compare(extentOf(other), extentOf(fullest)) > 0 {
+			fullest = other
+		}
+	}
+	return fullest, nil
+}
+
+// extentOf returns what orders two histories of a device: the newest certificate, the number of certificates, the last
+// lifecycle event and the size of the log.
+func extentOf(h *client.VerifiedHistory) []uint64 {
+	return []uint64{h.Certificates[len(h.Certificates)-1].LogIndex, uint64(len(h.Certificates)), h.Next, h.Size}
 }
 
 // Organisation returns the verified id of the organisation with a short name.
@@ -161,19 +187,20 @@ func checkDevice(history *client.VerifiedHistory, owner ledger.OrgID, kind uint8
 }
 
 // CurrentCertificate returns the index in history.Certificates of the certificate that represents the device at a
-// time. It prefers a good certificate within its validity period, then a suspended one within it, then any that is not
-// revoked. Among equals it chooses the newest. Operator certificates are never chosen.
+// time. It prefers a suspended certificate, because that suspends the whole device. A good one within its validity
+// period comes next, and then any that is not revoked. Among equals it chooses the newest. Operator certificates are
+// never chosen.
 func CurrentCertificate(history *client.VerifiedHistory, now time.Time) int {
 	best, bestRank := 0, 0
 	for i, s := range history.Certificates {
-		rank := 3
+		rank := 2
 		switch {
 		case s.Status == ledger.Revoked:
 			rank = 0
+		case s.Status == ledger.Suspended:
+			rank = 3
 		case verify.Validity(CertificateAt(history, i), now) != nil:
 			rank = 1
-		case s.Status == ledger.Suspended:
-			rank = 2
 		}
 		if rank >= bestRank {
 			best, bestRank = i, rank
@@ -203,6 +230,9 @@ func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) 
 	PrintLine(r.Notes, "%s: using the certificate at log index %d; the device has %s",
 		arg, history.Certificates[i].LogIndex,
 		Count(len(history.Certificates), "certificate"))
+	if history.Certificates[i].Status == ledger.Revoked && KeepsEnrolling(history) {
+		PrintLine(r.Notes, "%s: the device %s", arg, describe.Independent)
+	}
 	return CertificateAt(history, i), nil
 }
 

@@ -25,6 +25,8 @@ type Directory struct {
 	domains map[string]bool   // the DNS namespaces
 	keys    map[ledger.Hash]*record.RegisteredKey
 	devices map[ledger.Hash]*client.Device
+	// revivals has the warnings for the publications that bring a device back. It is nil if nobody has looked.
+	revivals map[*ledger.Publish]string
 }
 
 // LookUpKeys returns a directory of all organisations and of the given keys.
@@ -78,6 +80,9 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 		d.records[n.ID.String()] = ledger.NamespaceTypeName(n.Type) + ":" + n.Value
 	}
 	if err := d.lookUpDevices(ctx, c, devices); err != nil {
+		return nil, err
+	}
+	if err := d.lookUpRevivals(ctx, c, f); err != nil {
 		return nil, err
 	}
 	return d, d.verify(f)
@@ -242,8 +247,10 @@ func (d *Directory) KeyName(id ledger.Hash) string {
 	return role + " of " + d.orgName(key.Owner)
 }
 
-// IsDevice reports whether the directory knows a device that has or had the given identity key.
-func (d *Directory) IsDevice(key ledger.Hash) bool { return d.devices[key] != nil }
+// IsAdmin reports whether a key is an admin key of any organisation.
+func (d *Directory) IsAdmin(key ledger.Hash) bool {
+	return slices.ContainsFunc(d.orgs, func(o client.Organisation) bool { return slices.Contains(adminIDs(&o), key) })
+}
 
 // DeviceName returns the serial of the device with the given key, or else the key's id.
 func (d *Directory) DeviceName(key ledger.Hash) string { return d.names().DeviceName(key) }

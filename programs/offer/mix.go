@@ -28,7 +28,7 @@ type tally struct {
 }
 
 // checkMix refuses operations with several effects, because one of them could hide among the others. The exceptions
-// are a contract with its parts, a batch with its manifest, and a few changes to the rights of one key.
+// are a contract with its parts, a batch with its manifest, a recall, and a few changes to the rights of one key.
 func (f *File) checkMix(effects map[string]*tally) error {
 	for _, op := range f.Operations {
 		if key, ok := op.(*ledger.LineKey); ok && len(key.Calls)+len(key.Roles) > maxRights {
@@ -37,7 +37,7 @@ func (f *File) checkMix(effects map[string]*tally) error {
 	}
 	_, isContract := f.contract()
 	_, _, areRights := f.rights()
-	if len(effects) == 1 || isContract || areRights || len(effects) <= maxBatchEffects && f.isBatch() {
+	if len(effects) == 1 || isContract || areRights || f.isRecall() || len(effects) <= maxBatchEffects && f.isBatch() {
 		return nil
 	}
 	rarest := slices.SortedFunc(maps.Values(effects), func(a, b *tally) int {
@@ -127,4 +127,35 @@ func (f *File) isBatch() bool {
 		rest = rest[len(part.Bodies):]
 	}
 	return true
+}
+
+// isRecall reports whether the operations revoke only whole batches, or only devices, and all for one reason. Boards
+// need different operations according to whether they are published, and the review shows each kind.
+func (f *File) isRecall() bool {
+	reasons, owners, batches := map[uint64]bool{}, map[ledger.OrgID]bool{}, 0
+	for _, op := range f.Operations {
+		var change *ledger.StatusChange
+		switch op := op.(type) {
+		case *ledger.BulkRevocation:
+			if op.Scope != ledger.ScopeBatch {
+				return false
+			}
+			reasons[op.Reason] = true
+			batches++
+			continue
+		case *ledger.AdvanceStatus:
+			owners[op.Owner] = true
+			change = op.Change()
+		case *ledger.StatusChange:
+			change = op
+		default:
+			return false
+		}
+		ofIdentity := change.Scope == ledger.ScopeCertificate || change.Scope == ledger.ScopeKey
+		if change.Action != ledger.Revoke || !ofIdentity || change.Invalidity != nil {
+			return false
+		}
+		reasons[change.Reason] = true
+	}
+	return len(reasons) == 1 && len(owners) <= 1 && (batches == 0 || batches == len(f.Operations))
 }

@@ -62,6 +62,9 @@ func (d *Directory) Describe(op any) *describe.Description {
 	if x.Advice != "" {
 		x.Details = append(x.Details, describe.Detail{Label: "warning", Value: x.Advice})
 	}
+	if warning := d.revival(op); warning != "" {
+		x.Details = append(x.Details, describe.Detail{Label: "warning", Value: warning})
+	}
 	if d.CheckCurrent(op) != nil {
 		x.Details = append(x.Details, describe.Detail{Label: "warning", Value: "changed since the offer was written"})
 	}
@@ -156,7 +159,7 @@ func (g *group) describe(d *Directory) *describe.Description {
 		return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.Value, b.Value))
 	}) {
 		names := g.targets[line]
-		line.Value = fmt.Sprintf("%s %s: %s", describe.Number(len(names)), line.Value, ranges(names))
+		line.Value = fmt.Sprintf("%s %s: %s", describe.Number(len(names)), line.Value, Ranges(names))
 		x.Details = append(x.Details, line)
 	}
 	return x
@@ -189,8 +192,8 @@ func certificateName(der []byte) string {
 	return fmt.Sprintf("SHA-256 %x", ledger.Sum(der))
 }
 
-// ranges sorts serials and lists the first of them, each once. It writes consecutive ones as FIRST..LAST.
-func ranges(serials []string) string {
+// Ranges sorts serials and lists the first of them, each once. It writes consecutive ones as FIRST..LAST.
+func Ranges(serials []string) string {
 	slices.SortFunc(serials, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 	serials = slices.Compact(serials)
 	var text string

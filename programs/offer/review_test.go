@@ -89,7 +89,8 @@ func TestReviewOfStatusesInAdvanceStaysShort(t *testing.T) {
 			Owner: acme, Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: deviceKey(n), Reason: ledger.Superseded,
 		})
 	}))
-	const want = "revoke 2,000 unpublished keys in advance; organisation: acme; reason: superseded; hashes: 2,000 of"
+	const want = "revoke 2,000 unpublished keys in advance; organisation: acme; reason: superseded; " +
+		"effect: the key never returns, but its serial stays free for another key; hashes: 2,000 of"
 	if !strings.HasPrefix(got, want) || len(got) > 1000 {
 		t.Errorf("the review is\n%s", got)
 	}

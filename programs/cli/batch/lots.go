@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/progress"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 )
 
@@ -148,6 +147,7 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 	fmt.Fprintf(r.out,
 		"batch %s  contents %s\nreplaces the keys of %s; other organisations hold %d, and %d lose their activation\n",
 		f.ID(), r.summary.Contents, cli.Count(v.Replaced, "device"), v.Sold, v.Activated)
+	fmt.Fprintf(r.out, "revives %s\n", cli.Count(v.Revived, "revoked device"))
 	switch {
 	case a.dryRun:
 	case r.refused > 0:
@@ -164,126 +164,6 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 	return nil
 }
 
-// recall revokes the selected certificates of the batch at path. If only is nil, this is the dry run of
-// recallAll, and reports the certificates that it would miss.
-func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
-	return a.with(r, path, "revoked", len(only), func(f *batch.File, s *signing.Session, r *report) error {
-		s.Ask("This revokes the certificates above permanently.")
-		owner, err := s.Organisation(f.Organisation())
-		if err != nil {
-			return err
-		}
-		var planned [][]byte
-		cfg := batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Owner: owner.ID, Send: collect(&planned)}
-		switch {
-		case only == nil:
-			id, err := batch.Resolve(s.Ctx, s.Client, owner.ID, f.ID())
-			if err != nil {
-				return err
-			}
-			return batch.Missed(s.Ctx, f, s.Client, owner.ID, id, r.add)
-		case a.dryRun:
-			return batch.Recall(s.Ctx, f, cfg, r.add)
-		case s.Offering():
-			r.success = "offered"
-			if err := batch.Recall(s.Ctx, f, cfg, r.add); err != nil {
-				return err
-			}
-			return offerRecall(s, r, planned, owner.ID)
-		case s.WillAsk(): // A first pass finds all the revocations, so that one review covers them.
-			if err := batch.Recall(s.Ctx, f, cfg, func(batch.Result) error { return nil }); err != nil {
-				return err
-			}
-		}
-		if len(planned) > 0 {
-			if err := s.ApproveAll(planned); err != nil {
-				return err
-			}
-		}
-		cfg.Send = func(bodies [][]byte) ([]ledger.Verdict, error) { return s.Transact(bodies, ledger.EachAlone) }
-		return batch.Recall(s.Ctx, f, cfg, r.add)
-	})
-}
-
-// offerRecall writes the offer of a recall. An offer has one effect, so it takes the revocations in advance only if
-// there are no others.
-func offerRecall(s *signing.Session, r *report, bodies [][]byte, owner ledger.OrgID) error {
-	published := slices.DeleteFunc(slices.Clone(bodies), func(body []byte) bool {
-		op, _, _ := ledger.ParseBody(body)
-		return op == ledger.OpAdvanceStatus
-	})
-	if len(published) == 0 || len(published) == len(bodies) {
-		return writeOffer(s, r, bodies, owner)
-	}
-	if err := writeOffer(s, r, published, owner); err != signing.Offered {
-		return err
-	}
-	return fmt.Errorf("the offer lacks %s that nobody has published; submit it, and then run this command again for them",
-		cli.Count(len(bodies)-len(published), "certificate"))
-}
-
-// recallAll revokes a batch in bulk. If f is not nil, it then fails if that misses a certificate of the file.
-func (a *approving) recallAll(r *report, f *batch.File, id ledger.BatchID, why uint64) error {
-	s, err := a.Open(r.cmd)
-	if err != nil {
-		return err
-	}
-	owner, err := s.Owner()
-	if err != nil && f != nil { // The members sign, or nobody does yet.
-		org, err := s.Organisation(f.Organisation())
-		if err != nil {
-			return err
-		}
-		owner = org.ID
-	}
-	if id, err = batch.Resolve(s.Ctx, s.Client, owner, id); err != nil {
-		return err
-	}
-	var parties []ledger.OrgID
-	if _, err := s.FirstKey(); err != nil && f != nil { // The offer names no signer, so it is for the owner's admins.
-		parties = append(parties, owner)
-	}
-	// This is urgent, so it does not wait for the search.
-	revocation := ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: why}
-	r.result, err = s.BulkRevoke(revocation, parties...)
-	if f == nil || err != nil && err != signing.Offered {
-		return err
-	}
-	if err := reportMissed(s, r, f, owner, id); err != nil {
-		return fmt.Errorf("the revocation of batch %s is signed, but %w", id, err)
-	}
-	return err
-}
-
-// reportMissed prints the certificates of a file that the revocation of its batch misses, and fails if there are any.
-func reportMissed(s *signing.Session, r *report, f *batch.File, owner ledger.OrgID, id ledger.BatchID) error {
-	missed, bar := 0, progress.New(r.cmd.ErrOrStderr(), f.Len())
-	err := batch.Missed(s.Ctx, f, s.Client, owner, id, func(res batch.Result) error {
-		if bar.Add(1); res.Code.OK() {
-			return nil
-		}
-		if missed++; missed <= maxShown {
-			bar.Interrupt(func() { cli.PrintLine(r.cmd.ErrOrStderr(), "missed  %s  %s", res.Serial, res.Detail) })
-		}
-		return nil
-	})
-	if bar.Stop(); err != nil {
-		return fmt.Errorf("the search for certificates that it misses has failed: %w", err)
-	}
-	if missed > 0 {
-		return fmt.Errorf("it misses %s of the file, which --dry-run lists; check that they belong to this lot, and revoke their serials with --csv or --range", cli.Count(missed, "certificate"))
-	}
-	return nil
-}
-
-// collect returns a function that appends operations to a list instead of submitting them.
-func collect(list *[][]byte) func([][]byte) ([]ledger.Verdict, error) {
-	return func(bodies [][]byte) ([]ledger.Verdict, error) {
-		*list = append(*list, bodies...)
-		return nil, nil
-	}
-}
-
 func newRemove() *cobra.Command {
 	var l listing
 	var signer string
@@ -291,8 +171,10 @@ func newRemove() *cobra.Command {
 		Use:   "remove --signer KEY [--csv FILE | --range FIRST..LAST] [--report FILE] BATCH",
 		Short: "Remove bad devices from a batch file",
 		Long: `Remove the given serials from a batch file, and every device whose key another device of the batch
-has. The batch keeps its id, and its line key signs it again. This needs no network, and does not revoke what is
-already published.`,
+has. The batch keeps its id, and its line key signs it again. This needs no network, and revokes nothing.
+
+A removed board still has its certificate, and can publish a CA-issued one itself. So the command saves those
+certificates in the directory NAME.removed, and prints the command with which the admins revoke their keys.`,
 		Example: "  quorate batch remove --signer line.key --csv scrapped.csv lot.batch",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -319,10 +201,18 @@ func remove(r *report, f *batch.File, path, signer string, only batch.Selection)
 	if err := r.start("removed", 0); err != nil {
 		return err
 	}
-	err = input.WriteThrough(path, func(w io.Writer) error { return f.Drop(r.cmd.Context(), w, line, only, r.add) })
+	removed := strings.TrimSuffix(path, ".batch") + ".removed"
+	err = input.WriteThrough(path, func(w io.Writer) error {
+		return f.Drop(r.cmd.Context(), w, removed, line, only, r.add)
+	})
 	if err != nil {
 		return fmt.Errorf("%s was not changed: %w", path, err)
 	}
 	r.summary.Batch, r.summary.File = f.ID().String(), path
+	if _, err := os.Stat(removed); err == nil {
+		r.summary.Removed = removed
+		r.note("the removed boards are not revoked; to stop them for ever, the admins run: "+
+			"quorate cert revoke --scope key --signer KEY... %s", removed)
+	}
 	return nil
 }

@@ -40,6 +40,8 @@ type report struct {
 	progress *progress.Bar // nil before start
 	counts   map[reason.Code]int
 	refused  int
+
+	refusalsOnly bool // the file leaves out the items that succeeded
 }
 
 // A Summary is the JSON output of a command that has a report. The command sets the fields that describe its files.
@@ -55,7 +57,9 @@ type Summary struct {
 	Shortfalls   []string      `json:"shortfalls,omitempty"` // the quotas that are too small
 	Repeated     int           `json:"repeated,omitempty"`   // certificates that the batch already had
 	Ignored      int           `json:"ignored,omitempty"`    // files that are not certificates
-	InAdvance    int           `json:"in_advance,omitempty"` // published certificates that started revoked or suspended
+	NotGood      int           `json:"not_good,omitempty"`   // published certificates that are revoked or suspended
+	Revived      int           `json:"revived,omitempty"`    // stopped devices that the admins' signatures bring back
+	Removed      string        `json:"removed,omitempty"`    // the directory with the removed certificates
 	Contents     string        `json:"contents,omitempty"`   // the digest that an approval of a rework names
 	Rework       *batch.Review `json:"rework,omitempty"`
 
@@ -66,7 +70,17 @@ type Summary struct {
 	Refused          int           `json:"refused"`
 	Refusals         []itemRefusal `json:"refusals,omitempty"` // at most maxShown if there is a report file
 
+	Warnings []Warning `json:"warnings,omitempty"`
+
+	BulkRevocations []wire.BulkRevocationEffect `json:"bulk_revocations,omitempty"` // of whole batches
+
 	RefusedByReason map[string]int `json:"refused_by_reason,omitempty"`
+}
+
+// A Warning is what the user must know about an item that was not refused.
+type Warning struct {
+	Serial string `json:"serial"`
+	Detail string `json:"detail"`
 }
 
 type itemRefusal struct {
@@ -137,11 +151,16 @@ func (r *report) add(res batch.Result) error {
 			message += " (" + res.Detail + ")"
 		}
 	}
-	if res.Advance != ledger.NoStatus {
-		result = res.Advance.String()
-		if r.summary.InAdvance++; r.summary.InAdvance <= maxShown {
-			r.progress.Interrupt(func() { cli.PrintLine(r.out, "%s  %s  %s", result, res.Serial, res.Detail) })
+	if res.Status != ledger.NoStatus {
+		result = res.Status.String()
+		r.summary.NotGood++
+		if r.rows == nil || r.summary.NotGood <= maxShown {
+			r.warn(result, res.Serial, res.Detail)
 		}
+	}
+	if res.Warning != "" {
+		message = res.Warning
+		r.warn("warning", res.Serial, res.Warning)
 	}
 	if !res.Code.OK() {
 		result = "refused"
@@ -156,7 +175,7 @@ func (r *report) add(res batch.Result) error {
 		}
 	}
 	r.progress.Add(1)
-	if r.rows == nil {
+	if r.rows == nil || r.refusalsOnly && res.Code.OK() {
 		return nil
 	}
 	if res.LogIndex != 0 {
@@ -165,8 +184,14 @@ func (r *report) add(res batch.Result) error {
 	return r.rows.Write(spreadsheet.Escape(res.Serial, result, strconv.Itoa(int(res.Code)), slug, message, index))
 }
 
+// warn prints a line about an item that was not refused, and adds it to the summary.
+func (r *report) warn(word, serial, detail string) {
+	r.summary.Warnings = append(r.summary.Warnings, Warning{serial, detail})
+	r.progress.Interrupt(func() { cli.PrintLine(r.out, "%s  %s  %s", word, serial, detail) })
+}
+
 // finish completes the file and returns the totals. The command then fails with err, or with cli.ExitNo if an item was
-// refused or did not start good.
+// refused or is not good.
 func (r *report) finish(err error) (*cli.Summary, error) {
 	if r.rows != nil {
 		if err := commit(r.file); err != nil { // the CSV writer shares the file's buffer
@@ -183,8 +208,8 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	if s.AlreadyPublished > 0 {
 		line += fmt.Sprintf(", %d already published outside this batch", s.AlreadyPublished)
 	}
-	if s.InAdvance > 0 {
-		line += fmt.Sprintf(", of which %d started revoked or suspended", s.InAdvance)
+	if s.NotGood > 0 {
+		line += fmt.Sprintf(", of which %d revoked or suspended", s.NotGood)
 	}
 	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)",
 		line, r.refused, r.progress.Elapsed().Round(time.Millisecond), r.progress.Rate())
@@ -198,7 +223,7 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	for _, line := range r.last {
 		totals.Add("%s", line)
 	}
-	if err == nil && r.refused+s.InAdvance > 0 {
+	if err == nil && r.refused+s.NotGood > 0 {
 		err = cli.Exit(cli.ExitNo)
 	}
 	return totals, cli.AfterResult(err)

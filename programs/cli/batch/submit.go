@@ -4,20 +4,24 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -45,8 +49,11 @@ all held back. After "quorate batch rework", the batch replaces the keys of seri
 
 --dry-run publishes nothing. It counts the whole batch against the quotas, and says which of them is too small.
 
-If the line key was revoked, the admins must sign too. Pass their keys with --signer, or use --offer and "quorate sign".
-After the offer is submitted, run this command without --offer to get the receipts.`,
+The admins must sign too if the line key was revoked, or to bring recalled devices back with new certificates for the
+same keys. Pass their keys with --signer, or use --offer and "quorate sign". The review counts the revived devices, and
+without a terminal they need --yes. After an offer is submitted, run this command without --offer to get the receipts.
+
+A certificate that is published but revoked or suspended is listed, and the exit code is then 1.`,
 		Example: `  quorate batch submit --signer upload.key --dry-run lot.batch
   quorate batch submit --signer upload.key --report report.csv --receipts lot.receipts lot.batch`,
 		Args: cobra.ExactArgs(1),
@@ -56,7 +63,7 @@ After the offer is submitted, run this command without --offer to get the receip
 	s.digestFlag(cmd)
 	f := cmd.Flags()
 	f.StringArrayVar(&s.Signers, "signer", nil,
-		"the upload key or the line key; repeat it with admin keys if the line key is revoked")
+		"the upload key or the line key; repeat it with admin keys to countersign")
 	f.StringVar(&s.receipts, "receipts", "", "the receipts file (default the batch's name with .receipts)")
 	f.BoolVar(&s.dryRun, "dry-run", false, "only show what would be published or refused")
 	cli.AllowUnreadableFlag(cmd, &s.allowUnreadable)
@@ -106,9 +113,34 @@ func (s *submitting) confirm(cmd *cobra.Command, f *batch.File, name string) err
 	return cli.Confirm(cmd, "This publishes the %d certificates of %s for %s. A certificate can be revoked later, but never removed from the log.", f.Len(), name, f.Organisation())
 }
 
+// reviewRevivals shows countersigning admins which stopped devices the batch brings back. They may be signing only
+// because the line key is revoked, so a revival needs their answer or --yes.
+func (s *submitting) reviewRevivals(r *report, c *client.Client, f *batch.File) error {
+	if len(s.Signers) == 1 {
+		return nil
+	}
+	revivals, err := f.Revivals(r.cmd.Context(), c)
+	if err != nil {
+		return err
+	}
+	for _, warning := range slices.Sorted(maps.Keys(revivals)) {
+		serials := revivals[warning]
+		r.summary.Revived += len(serials)
+		cli.PrintLine(cli.Notes(r.cmd), "warning  %d × %s: %s", len(serials), warning, offer.Ranges(serials))
+	}
+	if len(revivals) == 0 || s.dryRun || cli.WillAsk(r.cmd) {
+		return nil
+	}
+	return cli.NeedsAnswer(r.cmd)
+}
+
 func (s *submitting) run(r *report, f *batch.File, name string) error {
 	c, err := s.Client()
 	if err != nil {
+		return err
+	}
+	f.AllowUnreadable = s.allowUnreadable
+	if err := s.reviewRevivals(r, c, f); err != nil {
 		return err
 	}
 	if err := s.confirm(r.cmd, f, name); err != nil {
@@ -128,7 +160,6 @@ func (s *submitting) run(r *report, f *batch.File, name string) error {
 	if err := r.start(success, f.Len()); err != nil {
 		return err
 	}
-	f.AllowUnreadable = s.allowUnreadable
 	submitter := &batch.Submitter{Client: c, Uploader: keys[0], Countersigners: keys[1:], Now: time.Now}
 	var short []batch.Shortfall
 	if s.dryRun {
@@ -216,56 +247,4 @@ func extract(cmd *cobra.Command, path, dir string, serials []string, emit func(*
 		}
 	}
 	return err
-}
-
-func newRevoke() *cobra.Command {
-	var a approving
-	var l listing
-	var why string
-	cmd := &cobra.Command{
-		Use:   "revoke --signer KEY... [--csv FILE | --range FIRST..LAST] [--dry-run] (BATCH | ID)",
-		Short: "Revoke the certificates of a batch, or some of them",
-		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no
-longer be submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
-
-Name the batch by its file or its id. "quorate cert history" shows the batch id of any of its certificates. If your
-organisation has moved here from another ledger, the file and the id from before the move still work.
-
-With the file, the command then looks up every certificate, and fails if the revocation misses one. It misses those that
-were published outside the batch, and unpublished ones, which another batch can still publish. Check them, and revoke
-them by their serials.
-
-With --csv or --range, only those serials are revoked, and the command needs the batch file. A certificate that is not
-published is revoked in advance. A serial that is not in the batch is reported, and the exit code is then 1. You can
-interrupt the command and run it again.`,
-		Example: "  quorate batch revoke --signer admin-1.key --signer admin-2.key lot.batch",
-		Args:    cobra.ExactArgs(1),
-	}
-	a.approvalFlags(cmd)
-	l.listFlags(cmd)
-	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn",
-		"RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
-	return reportCommand(cli.YesFlag(cmd), func(r *report, args []string) error {
-		code, err := input.Named("reason", why, input.BulkRevocationReasons)
-		if err != nil {
-			return err
-		}
-		only, err := l.selection(cmd)
-		switch err = cmp.Or(distinct(r.path, l.csv), err); {
-		case err != nil:
-			return err
-		case only != nil || a.dryRun:
-			return a.recall(r, args[0], only, code)
-		case r.path != "":
-			return input.Usage(errors.New("--report needs --csv, --range or --dry-run"))
-		}
-		id, err := ledger.ParseBatchID(args[0])
-		if err == nil && a.digest != "" {
-			return input.Usage(errors.New("--digest needs the batch file, and not its id"))
-		}
-		if err == nil {
-			return a.recallAll(r, nil, id, code)
-		}
-		return a.withPinned(args[0], func(f *batch.File) error { return a.recallAll(r, f, f.ID(), code) })
-	})
 }

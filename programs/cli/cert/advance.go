@@ -95,5 +95,8 @@ func (x *changing) reportAdvance(t *cli.Tally, owner ledger.OrgID, it client.Ite
 	}
 	j.SetResult(verdicts[0].Code,
 		fmt.Sprintf("it is not published; if the signers' organisation publishes it, it starts %s", status))
+	if status == ledger.Revoked && len(verdicts) == 1 {
+		j.Detail += "; this does not stop its device, whose key needs --scope key"
+	}
 	return t.Report(j, word, cli.ExitYes)
 }

@@ -42,10 +42,11 @@ The node reports which certificates the device has. With --scope key, the ledger
 const revokeDeviceHelp = `
 
 For a device, --scope defaults to key. That revokes all its certificates, its activation and its operator certificates,
-and blocklists its key. With --scope certificate, each certificate is revoked and the key can be certified again.
+and blocklists its key. With --scope certificate, each certificate is revoked and the admins can certify the key again.
 
 A revocation counts only when it is final. If the command says "Not revoked yet", run it again until it succeeds. A
-thief may rekey the device first, so the command also reports whether the device now has another key.`
+thief may rekey the device first, so the command then asks every node, and says if the device can still be used. If
+you have named the device, and not a file, the exit code is then 1.`
 
 func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	x := &changing{change: ledger.StatusChange{Action: action}}
@@ -87,6 +88,8 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 		return err
 	}
 	x.out, x.c, x.keys = cmd.OutOrStdout(), x.s.Client, x.s.Keys
+	x.states, x.unfinished = x.c.KeyReader(), map[string]error{}
+	defer cli.WarnOfSkipped(cmd.ErrOrStderr(), x.states)
 	if x.change, err = parseChange(x.change.Action, x.reason, x.scope); err != nil {
 		return err
 	}

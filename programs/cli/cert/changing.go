@@ -1,11 +1,11 @@
 package cert
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -36,8 +36,9 @@ type changing struct {
 	foreign     []*client.VerifiedHistory // the arguments that name foreign devices, which have no certificates
 	deviceScope ledger.Scope              // replaces change.Scope for those arguments
 
-	unfinished error  // the named devices that still have a key after the run
-	shortfall  string // caches the message about missing admin signatures
+	states     *client.KeyReader
+	unfinished map[string]error // by name, why a named device is not stopped after its revocation
+	shortfall  string           // caches the message about missing admin signatures
 }
 
 // changeOf returns the status change for a certificate that was published as p.
@@ -100,7 +101,10 @@ func (x *changing) one(ctx context.Context, name string) error {
 	}
 	if x.json {
 		t := cli.NewTally(x.out, true)
-		return cmp.Or(x.report(ctx, t, cli.ResultOf(it, x.c.Trust()), ledger.Hash{}, done[0]), t.End())
+		if err := x.report(t, cli.ResultOf(it, x.c.Trust()), "", done[0]); err != nil {
+			return err
+		}
+		return t.End()
 	}
 	already := x.already(done[0])
 	if done[0].Code != reason.Accepted && !already {
@@ -113,22 +117,58 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", status.Status)
 	}
 	status.Print(x.out)
-	if !mayBeEvaded(change.StatusChange, done[0]) || published.Profile == ledger.OperatorProfile {
+	if published.Profile == ledger.OperatorProfile {
 		return nil
 	}
-	more := cli.DescribeNewKey(ctx, x.c, change.Target, done[0].Status.Size-1)
-	if more != "" {
-		fmt.Fprintln(x.out, "device    ", more)
+	notes := x.checkStopped(ctx, []changedIdentity{{name, change.Target, done[0]}})
+	if note := notes[change.Target]; note != "" {
+		cli.PrintLine(x.out, "device     %s", note)
 	}
-	return x.incomplete(name, more)
+	return x.unfinished[name]
 }
 
-// mayBeEvaded reports whether a thief may have escaped a revocation by rekeying the device first. That is so if it
-// revokes a key, or if the certificate was already revoked as superseded, which is what a rekey does.
-func mayBeEvaded(change ledger.StatusChange, done client.Changed) bool {
-	s := done.Status
-	superseded := done.Code == reason.AlreadyRevoked && s.Change != nil && s.Change.Reason == ledger.Superseded
-	return s.Status == ledger.Revoked && (describe.Blocklists(&change) || superseded && !s.InAdvance)
+// A changedIdentity is the result of the change of a device's identity certificate.
+type changedIdentity struct {
+	name string
+	key  ledger.Hash // the id of its key's record
+	done client.Changed
+}
+
+// checkStopped reads the state of the devices whose certificates the command has revoked. It returns a phrase that
+// follows "the device" for the key of each that can still be used, and updates x.unfinished.
+func (x *changing) checkStopped(ctx context.Context, changed []changedIdentity) map[ledger.Hash]string {
+	if x.change.Action != ledger.Revoke || x.change.Scope == ledger.ScopeCustody {
+		return nil
+	}
+	changed = slices.DeleteFunc(changed, func(c changedIdentity) bool {
+		return c.done.Status == nil || c.done.Status.Status != ledger.Revoked
+	})
+	var queries []client.KeyQuery
+	var at uint64
+	for _, c := range changed {
+		queries = append(queries, client.KeyQuery{Key: c.key, Revoked: true})
+		at = max(at, c.done.Status.Size-1)
+	}
+	states, err := x.states.Read(ctx, queries, at)
+	notes := map[ledger.Hash]string{}
+	for i, c := range changed {
+		switch {
+		case err != nil:
+			notes[c.key] = fmt.Sprintf("may have another key or certificate; its state is unavailable: %v", err)
+		case !states[i].Stopped():
+			notes[c.key] = "is not stopped: it " + describe.NotStopped(&states[i])
+		default:
+			if states[i].Independent {
+				notes[c.key] = describe.Independent
+			}
+			delete(x.unfinished, c.name) // Its certificates may have been in two transactions.
+			continue
+		}
+		if x.devices[c.name] != nil {
+			x.unfinished[c.name] = fmt.Errorf("%s %s; run the command again", c.name, notes[c.key])
+		}
+	}
+	return notes
 }
 
 // onlyCertificate returns the certificate of an argument that has exactly one.
@@ -137,15 +177,6 @@ func (x *changing) onlyCertificate(name string) ([]byte, error) {
 		return items[0].DER, nil
 	}
 	return input.ReadCertificate(name)
-}
-
-// incomplete returns an error if name is a device and that device may have been rekeyed while its key was being
-// revoked. more is the result of cli.DescribeNewKey.
-func (x *changing) incomplete(name, more string) error {
-	if more == "" || x.devices[name] == nil {
-		return nil
-	}
-	return fmt.Errorf("%s %s; run the command again", name, more)
 }
 
 // targetActivation points a change at the device's newest activation. It uses the device's current key, whichever of
@@ -190,7 +221,15 @@ func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipp
 	if err := cli.Batched(items, func(items []client.Item) error { return x.batch(ctx, t, items) }); err != nil {
 		return err
 	}
-	return cmp.Or(x.unfinished, t.End())
+	exit := t.End()
+	if len(x.unfinished) == 0 {
+		return exit
+	}
+	var unfinished []error
+	for _, name := range slices.Sorted(maps.Keys(x.unfinished)) {
+		unfinished = append(unfinished, x.unfinished[name])
+	}
+	return errors.Join(unfinished...)
 }
 
 func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item) error {
@@ -226,6 +265,13 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 			done[change.Of] = all[i]
 		}
 	}
+	var identities []changedIdentity
+	for i, it := range items {
+		if f := places[at[i]].Found; f != nil && f.Profile != ledger.OperatorProfile {
+			identities = append(identities, changedIdentity{it.Name, keys[f.LogIndex], done[f.LogIndex]})
+		}
+	}
+	notes := x.checkStopped(ctx, identities)
 	var unpublished []client.Item
 	owner, inAdvance := x.advanceOwner(len(changes) < len(places))
 	for i, it := range items {
@@ -236,7 +282,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 			err = t.Missing(j, p)
 		} else {
 			j.Published = cli.ShowPublished(p.Found.Published)
-			err = x.report(ctx, t, j, keys[p.Found.LogIndex], done[p.Found.LogIndex])
+			err = x.report(t, j, notes[keys[p.Found.LogIndex]], done[p.Found.LogIndex])
 		}
 		if err != nil {
 			return err
@@ -252,23 +298,17 @@ func (x *changing) already(done client.Changed) bool {
 		slices.Contains([]reason.Code{reason.AlreadyRevoked, reason.AlreadySuspended, reason.NotSuspended}, done.Code)
 }
 
-// report prints the result for one certificate of a list. key is the id of its key, or zero if the device's history
-// need not be checked.
-func (x *changing) report(
-	ctx context.Context, t *cli.Tally, j *cli.CertificateResult, key ledger.Hash, done client.Changed,
-) error {
+// report prints the result for one certificate of a list. note is what checkStopped says about its device.
+func (x *changing) report(t *cli.Tally, j *cli.CertificateResult, note string, done client.Changed) error {
 	if done.Err != nil {
 		return t.Verdict(j, done.Err)
 	}
 	j.SetResult(done.Code, "")
 	if done.Status != nil {
 		j.Status = cli.ShowStatus(nil, done.Status.VerifiedStatus)
-		if mayBeEvaded(x.changeFor(j.Name), done) && key != (ledger.Hash{}) {
-			if more := cli.DescribeNewKey(ctx, x.c, key, done.Status.Size-1); more != "" {
-				j.Detail = "its device " + more
-				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))
-			}
-		}
+	}
+	if note != "" {
+		j.Detail = "its device " + note
 	}
 	switch {
 	case done.Code == reason.Accepted:

@@ -62,7 +62,8 @@ func newStatus() *cobra.Command {
 revoked, with the time and reason of the last change.
 
 ` + cli.DeviceNameHelp + `
-For a device, it checks the newest certificate that is valid now, or else the newest that is left, and says which.
+For a device, it asks every node, and says which certificate it checks. That is a suspended one, because that suspends
+the device, or else the newest that is valid now, or else the newest that is left.
 
 With several arguments, a directory, or "-" for a PEM stream, the command prints one line per certificate and then the
 totals. With --json it prints one object per line and no totals (see docs/guides/gateway/status.md).

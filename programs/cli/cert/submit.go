@@ -39,6 +39,9 @@ type submission struct {
 	refused  bool // a certificate was refused, or is not good
 
 	allowUnreadable bool
+
+	keys  *client.KeyReader
+	owner ledger.OrgID // of the line key or the CA; zero until keyStates has looked it up
 }
 
 func newSubmit() *cobra.Command {
@@ -67,7 +70,8 @@ shown. To show possession, submit one certificate with its own key as --signer. 
 docs/guides/factory/existing-devices.md.
 
 If the line key or the CA was revoked, the admins must sign too. Pass their keys with --countersigner, or use --offer
-and "quorate sign". After the offer is submitted, run this command without --offer to get the receipts.
+and "quorate sign". After the offer is submitted, run this command without --offer to get the receipts. Their
+signatures also bring a revoked device back, so the command asks before each such certificate, or needs --yes.
 
 One line per certificate: published, already published, or refused with the reason code, its sentence and the
 offending value. With --json the line is an object of docs/guides/gateway/status.md.`,
@@ -83,14 +87,14 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 	f.StringVar(&signer, "signer", "", "line key, a file or a KMS URI; with --ca it may be the certificate's own key")
 	f.StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the certificates")
 	f.StringArrayVar(&countersigners, "countersigner", nil,
-		"admin key, needed only if the line key or CA was revoked; may be repeated")
+		"admin key, for a revoked line key or CA, or to revive a revoked device; may be repeated")
 	f.StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
 	f.StringVar(&outDir, "out", "", "directory for the receipts; required with -")
 	f.BoolVar(&dryRun, "dry-run", false, "only show what would be published or refused")
 	f.BoolVar(&whole, "all-or-nothing", false,
 		"if one certificate is refused, publish no other certificate of its transaction")
 	cli.AllowUnreadableFlag(cmd, &allowUnreadable)
-	later.AddOffer(cmd)
+	later.AddOffer(cli.YesFlag(cmd))
 	cli.Require(cmd, "signer")
 	return cli.Stream(cmd, func(cmd *cobra.Command, files []string, emit func(*cli.Summary) error) error {
 		if dryRun && later.Offer != "" {
@@ -147,10 +151,16 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 // file.
 func (s *submission) run(cmd *cobra.Command, files []string, outDir string) error {
 	ctx := cmd.Context()
+	s.keys = s.p.Client.KeyReader()
 	s.why = refusal.NewExplainer(s.p)
 	cfg := client.StreamConfig{
 		DryRun: s.dryRun,
-		Check:  s.check,
+		Check: func(it client.Item) error {
+			if err := s.check(it); err != nil {
+				return err
+			}
+			return s.confirmRevival(cmd, it)
+		},
 		Report: func(out []client.Outcome) error { return s.outcomes(ctx, out) },
 	}
 	if slices.Contains(files, "-") {
@@ -296,9 +306,13 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 			return err
 		})
 	}
+	first, err := s.forecast(ctx, out)
+	if err != nil {
+		return err
+	}
 	var errs []error // One error must not keep the other certificates from getting their receipts.
-	for _, o := range out {
-		if err := s.outcome(ctx, o, statuses, lost); err != nil {
+	for i, o := range out {
+		if err := s.outcome(ctx, o, first[i], statuses, lost); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -336,9 +350,9 @@ func (s *submission) check(it client.Item) error {
 }
 
 // outcome prints one result and writes its receipt. lost is the error of the status request for certificates that were
-// already published.
+// already published. first is the certificate's result of forecast.
 func (s *submission) outcome(
-	ctx context.Context, o client.Outcome, statuses map[uint64]*client.VerifiedStatus, lost error,
+	ctx context.Context, o client.Outcome, first ledger.Status, statuses map[uint64]*client.VerifiedStatus, lost error,
 ) error {
 	j := cli.ResultOf(o.Item, s.p.Client.Trust())
 	j.SetResult(o.Code, s.why.Detail(ctx, o.DER, o.Code))
@@ -346,6 +360,10 @@ func (s *submission) outcome(
 		s.refused = true
 		return s.emit(cli.Summarise(j, "refused  %s  %s (%d): %s",
 			j.Name, o.Code, o.Code, s.why.Message(ctx, o.DER, o.Code)))
+	}
+	if first > ledger.Good {
+		s.refused = true
+		j.Detail = fmt.Sprintf("it would start %s, because it has that status in advance", first)
 	}
 	if s.dryRun && o.Code == reason.Accepted {
 		return s.emit(cli.Summarise(j, "%s", j.Line("would be published")))

@@ -124,7 +124,7 @@ func (x *changing) changeForeign(ctx context.Context, names []string) error {
 	done, err := x.submit(ctx, changes...)
 	t := cli.NewTally(x.out, x.json)
 	for i := 0; i < len(done) && err == nil; i++ {
-		err = x.report(ctx, t, cli.ResultOf(client.Item{Name: names[i]}, x.c.Trust()), ledger.Hash{}, done[i])
+		err = x.report(t, cli.ResultOf(client.Item{Name: names[i]}, x.c.Trust()), "", done[i])
 	}
 	if err != nil {
 		return err

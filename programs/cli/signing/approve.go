@@ -3,6 +3,7 @@ package signing
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -51,11 +52,38 @@ func (s *Session) approve(f *offer.File) error {
 		cli.PrintLine(w, "! the review shows ids, because the names cannot be looked up: %s", err)
 		names = &offer.Directory{}
 	}
+	s.printReview(f, names)
+	question := cmp.Or(s.question, "This signs the operations above. A signature cannot be withdrawn.")
+	return cli.Confirm(s.cmd, question, s.questionArgs...)
+}
+
+// confirmRevivals takes the place of approve if there is nobody to ask. If admins countersign publications that bring
+// stopped devices back, it prints the review and requires --yes.
+func (s *Session) confirmRevivals(f *offer.File) error {
+	_, publishes := f.Operations[len(f.Operations)-1].(*ledger.Publish)
+	if !publishes || len(s.Keys) == 0 {
+		return nil
+	}
+	names, err := offer.LookUp(s.Ctx, s.Client, f)
+	if err != nil {
+		return err
+	}
+	if !names.Revives() {
+		return nil
+	}
+	s.printReview(f, names)
+	if !slices.ContainsFunc(keyIDs(s.Keys), names.IsAdmin) {
+		return nil // The admins get the review when they sign.
+	}
+	return cli.NeedsAnswer(s.cmd)
+}
+
+// printReview prints the review of an offer that the session is about to sign.
+func (s *Session) printReview(f *offer.File, names *offer.Directory) {
+	w := s.cmd.ErrOrStderr()
 	r := newReport("", f.Terms, f.Signers, names)
 	r.Operations, r.Count = f.Review(names), len(f.Operations)
 	r.ChannelName, r.signing = s.Client.Name(), keyIDs(s.Keys)
 	fmt.Fprintln(w) // The command may have printed something of its own.
 	r.printReview(w)
-	question := cmp.Or(s.question, "This signs the operations above. A signature cannot be withdrawn.")
-	return cli.Confirm(s.cmd, question, s.questionArgs...)
 }

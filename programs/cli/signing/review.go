@@ -146,23 +146,26 @@ func (r *Review) Finish() error {
 }
 
 // Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation, or if a
-// device has replaced the key that the offer revokes.
+// device that the offer revokes is not stopped afterwards.
 func (r *Review) Submit() (verdicts []ledger.Verdict, err error) {
 	x := r.report()
 	if failed := r.File.Submit(r.cmd.Context(), r.client, time.Now(), func(op any, v ledger.Verdict) error {
 		res := result{Summary: r.Names.Describe(op).Summary, Code: v.Code, Reason: v.Code.String()}
 		if v.Code.OK() {
-			res.LogIndex, res.Detail = v.LogIndex, r.escaped(op, v.LogIndex)
+			res.LogIndex = v.LogIndex
 		} else {
 			res.Detail = reason.Of(v.Code).Sentence
-		}
-		if res.Detail != "" {
 			err = cli.Exit(cli.ExitNo)
 		}
 		x.Results, verdicts = append(x.Results, res), append(verdicts, v)
 		return nil
 	}); failed != nil {
 		return nil, r.unfinished(failed)
+	}
+	if failed := r.checkStopped(x, verdicts); failed != nil {
+		err = fmt.Errorf("checking whether the devices are stopped: %w", failed)
+	} else if len(x.NotStopped) > 0 {
+		err = cli.Exit(cli.ExitNo)
 	}
 	if cli.WantsJSON(r.cmd) {
 		return verdicts, cmp.Or(cli.PrintJSON(r.cmd.OutOrStdout(), x), err)
@@ -182,24 +185,6 @@ func (r *Review) unfinished(err error) error {
 	return err
 }
 
-// escaped returns a warning if op, which was accepted at a log index, revoked the key of a device that now has another
-// one. Otherwise it returns "". A thief can rekey a device while the admins are still signing.
-func (r *Review) escaped(op any, at uint64) string {
-	change, ok := op.(*ledger.StatusChange)
-	if !ok || !describe.Blocklists(change) {
-		return ""
-	}
-	if !r.Names.IsDevice(change.Target) { // That is one node's report, so the others are asked too.
-		if _, err := r.client.HistoryOf(r.cmd.Context(), change.Target, at); errors.Is(err, ledger.ErrNotFound) {
-			return "" // It is the key of an operator certificate.
-		}
-	}
-	if more := cli.DescribeNewKey(r.cmd.Context(), r.client, change.Target, at); more != "" {
-		return "the device " + more + "; to revoke the device, write a new offer"
-	}
-	return ""
-}
-
 // A Report is the state of an offer. A command prints it, and passes it to its page with [cli.ShareReview].
 type Report struct {
 	Offer        string                 `json:"offer"`
@@ -214,6 +199,9 @@ type Report struct {
 	Verified     bool                   `json:"signatures_verified,omitempty"`
 	// one for each operation, once the offer is submitted
 	Results []result `json:"results,omitempty"`
+	// NotStopped names the devices that can still be used although the submitted offer revokes them.
+	NotStopped []string `json:"not_stopped,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"` // the limits of those revocations
 
 	Plan bool `json:"-"` // the offer is a recovery plan, which is applied and not submitted
 
@@ -337,16 +325,22 @@ func (r *Report) printResults(w io.Writer) {
 		switch {
 		case !x.Code.OK():
 			cli.PrintLine(w, "refused  %s  %s (%d): %s", x.Summary, x.Reason, x.Code, x.Detail)
-		case x.Detail == "" && len(r.Results) > most:
+		case len(r.Results) > most:
 			unlisted++
 		default:
 			cli.PrintLine(w, "accepted  log index %d  %s", x.LogIndex, x.Summary)
-			if x.Detail != "" {
-				cli.PrintLine(w, "warning   %s", x.Detail)
-			}
 		}
 	}
 	if unlisted > 0 {
 		cli.PrintLine(w, "accepted  %s of %s operations", describe.Number(unlisted), describe.Number(len(r.Results)))
+	}
+	for _, line := range r.Warnings {
+		cli.PrintLine(w, "warning   %s", line)
+	}
+	for _, line := range r.NotStopped {
+		cli.PrintLine(w, "not stopped  %s", line)
+	}
+	if len(r.NotStopped) > 0 {
+		cli.PrintLine(w, "To stop these devices, write a new offer that names their serials.")
 	}
 }

@@ -363,6 +363,8 @@ func (s *Session) SaveOffer(terms offer.Terms, transactions [][][]byte) error {
 		if err := s.approve(f); err != nil {
 			return err
 		}
+	} else if err := s.confirmRevivals(f); err != nil {
+		return err
 	}
 	if err := f.Sign(s.Keys...); err != nil {
 		return err

@@ -39,7 +39,7 @@ signature cannot be withdrawn. The command recognises two kinds of file.
 An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has
 signed, anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the
 earlier signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an
-operation, or if a device has replaced the key that the offer revokes.
+operation, or if a device that the offer revokes can still be used, because it has another key or certificate.
 
 The review of an offer summarises operations that differ only in their device, and --list prints them all. The command
 refuses an offer that mixes different changes, because one could hide among the others. A review that is longer than a

@@ -33,12 +33,14 @@ func (s *side) recall(l *lot) reason.Code {
 
 // recallSerials revokes certificates of a lot one by one. A nil selection has all of them.
 func (s *side) recallSerials(l *lot, only batch.Selection) {
-	send := func(bodies [][]byte) ([]ledger.Verdict, error) {
-		result, err := s.Client.Operate(s.t.Context(), bodies, ledger.EachAlone, time.Now(), s.admins...)
-		return result.Verdicts, err
-	}
-	cfg := batch.RecallConfig{Client: s.Client, Only: only, Owner: s.org, Send: send}
-	testkit.Check(s.t, batch.Recall(s.t.Context(), l.File, cfg, func(batch.Result) error { return nil }))
+	approve, ignore := func([][]byte) error { return nil }, func(batch.Result) error { return nil }
+	testkit.Check(s.t, s.newRecall(l, only).Run(s.t.Context(), s.admins, approve, ignore))
+}
+
+func (s *side) newRecall(l *lot, only batch.Selection) *batch.Recall {
+	boards := batch.NewBoards(s.Client, s.org, only)
+	testkit.Check(s.t, boards.AddFile(s.t.Context(), l.File))
+	return batch.NewRecall(boards, ledger.Unspecified)
 }
 
 func TestOldLotAfterTheMove(t *testing.T) {

@@ -206,11 +206,11 @@ func TestRecallReachesUnpublishedCertificates(t *testing.T) {
 	early, late, spared := l.certificates[0], l.certificates[1], l.certificates[2]
 	there.must(ledger.OpPublish, early.publication(), early.key)
 	var missed []reason.Code
-	testkit.Check(t, batch.Missed(t.Context(), l.File, there.Client, there.org, l.ID(), func(r batch.Result) error {
+	testkit.Check(t, there.newRecall(l, nil).Check(t.Context(), 0, nil, func(r batch.Result) error {
 		missed = append(missed, r.Code)
 		return nil
 	}))
-	want := []reason.Code{reason.NotInBatch, reason.UnknownCertificate, reason.UnknownCertificate}
+	want := []reason.Code{reason.DeviceNotStopped, reason.DeviceNotStopped, reason.DeviceNotStopped}
 	if !slices.Equal(missed, want) {
 		t.Errorf("the revocation of the batch misses %v, want %v", missed, want)
 	}
@@ -226,11 +226,11 @@ func TestRecallListsUnpublishedSelfIssued(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), nil, "ACME-A", 1)
 	var missed []reason.Code
-	testkit.Check(t, batch.Missed(t.Context(), l.File, there.Client, there.org, l.ID(), func(r batch.Result) error {
+	testkit.Check(t, there.newRecall(l, nil).Check(t.Context(), 0, nil, func(r batch.Result) error {
 		missed = append(missed, r.Code)
 		return nil
 	}))
-	if !slices.Equal(missed, []reason.Code{reason.UnknownCertificate}) {
+	if !slices.Equal(missed, []reason.Code{reason.DeviceNotStopped}) {
 		t.Errorf("the revocation of the batch misses %v", missed)
 	}
 }

@@ -78,6 +78,8 @@ func (d *device) describe(r *ui.Request, s *view.Section) {
 	r.Fact(s, "Batch", lotLink(d.publication.Publication.Batch))
 	if d.Foreign() {
 		s.Note = r.T("The vendor took no part. Only the operator endorses this device.")
+	} else if cli.KeepsEnrolling(d.VerifiedHistory) {
+		s.Note = r.T("Its activation is independent, so it keeps enrolling until its operator adopts a revocation.")
 	}
 }
 

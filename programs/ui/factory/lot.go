@@ -215,7 +215,8 @@ func lotButtons(r *ui.Request, l *lot) {
 	if l.files != "" && !l.revoked && len(of(adminKeys(r.Access), l.holders()...)) > 0 {
 		r.Button("Transfer", l.path("transfer"), "")
 	}
-	if !l.revoked && len(of(adminKeys(r.Access), l.Vendor)) > 0 {
+	// The revocation of a whole batch can miss devices, which the admins then name by their serials.
+	if (!l.revoked || l.files != "") && len(of(adminKeys(r.Access), l.Vendor)) > 0 {
 		r.Button("Revoke", l.path("revoke"), ui.Danger)
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/ui"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -204,12 +203,12 @@ func revokeLotPage(r *ui.Request, l *lot) error {
 	r.Title = r.T("Revoke the batch")
 	r.Lead = r.T("This revokes the batch's certificates, whoever holds the devices. It cannot be undone.")
 	why := reasonField(r, "privilegeWithdrawn", "superseded", "cessationOfOperation", "affiliationChanged",
-		"unspecified")
+		"unspecified", "keyCompromise")
 	a := ui.Action{Command: []string{"batch", "revoke"}, Arguments: []string{l.Batch}}
 	// Only the file says which serials belong to the lot. Without a sound one, the whole lot can still be revoked.
 	if pinned, err := l.pin(r, a.Command...); err == nil {
 		a = pinned
-		a.Fields = partFields()
+		a.Fields = append(partFields(), reportField())
 	}
 	l.describe(r)
 	a.Fields = slices.Concat([]ui.Field{why}, approvalFields(keys, revocationOffer), a.Fields)
@@ -218,20 +217,18 @@ func revokeLotPage(r *ui.Request, l *lot) error {
 	return nil
 }
 
-// lotRevoked shows the result of "batch revoke". Only the revocation of some serials has totals.
+// lotRevoked shows the result of "batch revoke".
 func lotRevoked(r *ui.Request, result *ui.Result) error {
 	showNextStep(r, result, revocationOffer, passToAdmins)
-	var printed struct {
-		Items int
-		Whole *wire.BulkRevocationEffect `json:"bulk_revocation"`
+	if result.Decode(new(struct{})) != nil {
+		return nil // The ledger has refused, and the page shows why.
 	}
-	switch {
-	case result.Decode(&printed) != nil: // The command has written an offer, or the ledger has refused.
-	case printed.Whole != nil:
-		r.Fact(r.Add("Result", ""), "Revoked", view.Number(printed.Whole.Entries))
-	case printed.Items > 0:
-		_, _, err := showSummary(r, result)
+	summary, s, err := showSummary(r, result)
+	if err != nil {
 		return err
+	}
+	if summary.Refused > 0 {
+		s.Note = r.T("The refused devices can still be used. Check that they belong to the lot, and revoke their serials.")
 	}
 	return nil
 }

@@ -62,6 +62,10 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 	for _, shortfall := range summary.Shortfalls {
 		r.Fact(s, "Quota", view.Text(shortfall))
 	}
+	if summary.NotGood > 0 {
+		r.Fact(s, "Revoked or suspended", view.Number(summary.NotGood))
+	}
+	showWarnings(r, summary.Warnings)
 	if len(summary.Refusals) == 0 {
 		return summary, s, nil
 	}
@@ -80,6 +84,21 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 		r.Add("Next step", "").Note = r.T("Some serials are already published with other keys. If these are new devices, give them unused serials in a new batch. If they are the same devices with new keys, your admins approve that on the command line: see \"Rework a lot\" in docs/guides/factory/lots.md.")
 	}
 	return summary, s, nil
+}
+
+// showWarnings lists the first devices that need attention although they were not refused.
+func showWarnings(r *ui.Request, warnings []commands.Warning) {
+	const most = 100
+	if len(warnings) == 0 {
+		return
+	}
+	table := r.Table("Devices that need attention", "", "Device", "Explanation")
+	for _, w := range warnings[:min(len(warnings), most)] {
+		table.Row(view.Mono(w.Serial), view.Text(w.Detail))
+	}
+	if len(warnings) > most {
+		table.Note = r.T("These are the first %d.", most)
+	}
 }
 
 // The next steps for an offer file.

@@ -102,7 +102,9 @@ func (o offerPage) nextStep() {
 			Submit:  "Submit",
 			Success: "The ledger has accepted the offer.",
 			Done: func(r *ui.Request, result *ui.Result) error {
-				if result.Code != 0 && !o.report.AllOrNothing && o.report.Count > 1 {
+				if report, ok := result.Review.(*signing.Report); ok && len(report.NotStopped) > 0 {
+					result.Partly = r.T("Some of the devices can still be used. They are listed below.")
+				} else if result.Code != 0 && !o.report.AllOrNothing && o.report.Count > 1 {
 					result.Partly = r.T("Not every operation has succeeded. The refusals are below.")
 				}
 				return nil

@@ -1,0 +1,68 @@
+package offer
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// lookUpRevivals finds the publications of an offer that bring a stopped device back, because its owner's admins sign.
+// Admins also countersign for a revoked line key, and its thief could slip a recalled device into the file.
+func (d *Directory) lookUpRevivals(ctx context.Context, c *client.Client, f *File) error {
+	var owners []ledger.OrgID
+	for _, o := range d.orgs {
+		if slices.ContainsFunc(adminIDs(&o), func(id ledger.Hash) bool { return slices.Contains(f.Signers, id) }) {
+			owners = append(owners, o.ID)
+		}
+	}
+	var queries []client.KeyQuery
+	var publications []*ledger.Publish // parallel to queries
+	for _, op := range f.Operations {
+		p, ok := op.(*ledger.Publish)
+		if !ok {
+			continue
+		}
+		cert, err := profile.Read(p.Certificate)
+		if err != nil {
+			return err
+		}
+		for _, owner := range owners {
+			queries = append(queries, client.QueryOf(owner, cert))
+			publications = append(publications, p)
+		}
+	}
+	states, err := c.KeyReader().Read(ctx, queries, 0)
+	if err != nil {
+		return err
+	}
+	d.revivals = map[*ledger.Publish]string{}
+	for i, s := range states {
+		if s.Revives() {
+			d.revivals[publications[i]] = describe.Revival(&s)
+		}
+	}
+	return nil
+}
+
+// revival returns the warning for an operation that may bring a stopped device back, or "".
+func (d *Directory) revival(op any) string {
+	switch op := op.(type) {
+	case *ledger.Publish:
+		if d.revivals == nil {
+			return "may revive a revoked device, which only a review with a node can show"
+		}
+		return d.revivals[op]
+	case *ledger.Rekey:
+		if device := d.devices[op.Target]; device != nil && device.Status == ledger.Revoked {
+			return "revives a revoked device"
+		}
+	}
+	return ""
+}
+
+// Revives reports whether a publication of the offer brings a stopped device back.
+func (d *Directory) Revives() bool { return len(d.revivals) > 0 }
