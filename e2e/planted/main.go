@@ -128,9 +128,14 @@ func (b *bug) try(root string) (string, error) {
 	}
 	cmd := exec.Command("go", "test", "-tags=e2e", "-vet=off", "-short", "-count=1", "-timeout", timeout, "-json",
 		"-run", b.run, "./"+b.pkg)
+	// Flags from "go env -w" must stay, or every dependency would be compiled again.
+	flags, err := exec.Command("go", "env", "GOFLAGS").Output()
+	if err != nil {
+		return "", fmt.Errorf("reading GOFLAGS: %w", err)
+	}
 	// GOFLAGS also applies the overlay to binaries that the test builds. QUORATE_LONG enables the soak-only tests.
 	cmd.Env = append(os.Environ(), "QUORATE_LONG=1",
-		"GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
+		"GOFLAGS="+strings.TrimSpace(string(flags))+" -overlay="+overlay)
 	return firstFailure(cmd)
 }
 
