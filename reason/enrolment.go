@@ -66,8 +66,6 @@ var (
 		"The order has open challenges, has failed or is finalised already.")
 	ACMENamesDiffer = code(637, "acme-names-differ",
 		"The names in the CSR differ from the identifiers of the order.")
-	ACMEAlreadyReplaced = code(638, "acme-already-replaced",
-		"Another order replaces this certificate already.")
 	AdminTokenRefused = code(650, "admin-token-refused",
 		"The admin's token is missing, unknown or expired. Check the file that --service names.")
 	AddressRefused = code(655, "address-refused",

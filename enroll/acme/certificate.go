@@ -209,30 +209,27 @@ func (s *Server) renewalInfo(w http.ResponseWriter, r *http.Request) error {
 		"start": start.UTC().Format(time.RFC3339), "end": end.UTC().Format(time.RFC3339)}})
 }
 
-// checkReplaces checks the certificate that a new order replaces (RFC 9773 section 5), and returns its serial number in
-// hex. The result is empty for a certificate that no order has produced, such as one from before a move. A client would
-// name that certificate again and again, so a refusal would end its renewals.
-func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
+// checkReplaces checks the certificate that a new order replaces (RFC 9773 section 5).
+//
+// Naming a certificate grants nothing and reserves nothing, so any number of orders of any account may name it. A
+// client keeps naming its last certificate after a move, a change of account or an interrupted renewal. A refusal would
+// end its renewals.
+func (s *Server) checkReplaces(ctx context.Context, o *order) error {
 	issued, err := s.certificateByID(ctx, o.Replaces)
 	if p, ok := errors.AsType[*problem](err); ok && p.Code == reason.ACMEResourceNotFound {
-		return "", nil
+		return nil
 	}
 	if err != nil {
-		return "", err
-	}
-	serial := issued.Certificate.SerialNumber.Text(16)
-	if issued.Account == "" {
-		return "", nil
+		return err
 	}
 	if issued.Account != o.accountID {
-		return "", refuse(reason.NotOwnCertificate,
-			"this account did not order the certificate that it wants to replace")
+		return nil
 	}
 	ids := certificateIdentifiers(issued.Certificate)
 	if !slices.ContainsFunc(o.Authorizations, func(a authorization) bool {
 		return slices.Contains(ids, a.Identifier)
 	}) {
-		return "", malformed("the order shares no identifier with the certificate that it replaces")
+		return malformed("the order shares no identifier with the certificate that it replaces")
 	}
-	return serial, nil
+	return nil
 }

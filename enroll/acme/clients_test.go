@@ -186,11 +186,6 @@ func testLifecycle(t *testing.T, s *service) {
 		t.Errorf("the renewal window is %v", window)
 	}
 	second, _ := obtain(first)
-	_, err = c.NewOrder(ctx, account, zacme.Order{
-		Identifiers: []zacme.Identifier{{Type: "dns", Value: www}},
-		Replaces:    testkit.Must(zacme.ARIUniqueIdentifier(first)),
-	})
-	wantProblem(err, "alreadyReplaced")
 
 	if err := errors.Join(c.RevokeCertificate(ctx, zacme.Account{}, first, firstKey, 1),
 		c.RevokeCertificate(ctx, account, second, account.PrivateKey, 0)); err != nil {

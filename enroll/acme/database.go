@@ -197,28 +197,17 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 		thumbprint(key), der, a.id, thumbprint(a.key))
 }
 
-// insertOrder stores a new order, unless another live order replaces the same certificate. The argument replaces is
-// that certificate's serial number in hex, or empty.
-func (d *database) insertOrder(
-	ctx context.Context, a *account, o *order, replaces string, now time.Time,
-) (bool, error) {
-	if replaces != "" {
-		_, err := d.exec(ctx, `UPDATE acme_orders SET replaces = NULL WHERE replaces = $1
-			AND (status = 'invalid' OR status <> 'valid' AND expires_at <= $2)`, replaces, now.UnixMilli())
-		if err != nil {
-			return false, err
-		}
-	}
+// insertOrder stores a new order.
+func (d *database) insertOrder(ctx context.Context, a *account, o *order) error {
 	var evict func(*store.Tx)
 	if a.isStranger() {
 		evict = func(t *store.Tx) { evictStranger(t, "acme_orders", maxStrangerOrders) }
 	}
-	created, err := d.writer.ExecThen(ctx, evict,
-		`INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at, stranger)
-		VALUES ($1, $2, 0, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
-		o.id, o.accountID, o.Status, toJSON(o), store.Nullable(replaces), o.Expires.UnixMilli(),
-		o.purgeTime().UnixMilli(), a.stranger)
-	return created, unavailable(err)
+	_, err := d.writer.ExecThen(ctx, evict,
+		`INSERT INTO acme_orders (id, account_id, version, status, data, expires_at, purge_at, stranger)
+		VALUES ($1, $2, 0, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
+		o.id, o.accountID, o.Status, toJSON(o), o.Expires.UnixMilli(), o.purgeTime().UnixMilli(), a.stranger)
+	return unavailable(err)
 }
 
 // openOrders counts an account's recent orders that have no certificate.

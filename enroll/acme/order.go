@@ -36,8 +36,7 @@ const (
 	openOrderWindow = 3 * time.Hour
 	// orderRetention is how long an order without a certificate is kept after it expires.
 	orderRetention = 24 * time.Hour
-	// certificateRetention is how long an order is kept after its certificate expires. Until then, a new order can name
-	// the certificate in "replaces".
+	// certificateRetention is how long an order is kept after its certificate expires.
 	certificateRetention = 30 * 24 * time.Hour
 )
 
@@ -216,18 +215,14 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 	if err := o.challenge(grant); err != nil {
 		return err
 	}
-	var replaced string
-	if o.Replaces = in.Replaces; o.Replaces != "" {
-		if replaced, err = s.checkReplaces(ctx, o); err != nil {
+	o.Replaces = in.Replaces
+	if o.Replaces != "" {
+		if err := s.checkReplaces(ctx, o); err != nil {
 			return err
 		}
 	}
-	created, err := s.db.insertOrder(ctx, r.account, o, replaced, s.now())
-	if err != nil {
+	if err := s.db.insertOrder(ctx, r.account, o); err != nil {
 		return err
-	}
-	if !created {
-		return refuse(reason.ACMEAlreadyReplaced, "another order replaces this certificate")
 	}
 	return s.writeOrder(w, r, http.StatusCreated, o)
 }

@@ -78,7 +78,20 @@ func TestLego(t *testing.T) {
 		"--kid", cred.ID, "--hmac=" + cred.Secret, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other,
 	}
 	s.runClient("lego", append(common, "run")...)
-	cert := s.verify(testkit.Must(os.ReadFile(filepath.Join(dir, "certificates", www+".crt"))))
+	chain := filepath.Join(dir, "certificates", www+".crt")
+	first := s.verify(testkit.Must(os.ReadFile(chain)))
+
+	// After a leak, the host gets a new credential and a new account. lego registers only in "run".
+	testkit.Must(s.credentials.Revoke(t.Context(), cred.ID, false))
+	testkit.Check(t, os.RemoveAll(filepath.Join(dir, "accounts")))
+	cred = s.credential(other)
+	kid := slices.Index(common, "--kid")
+	copy(common[kid:], []string{"--kid", cred.ID, "--hmac=" + cred.Secret})
+	s.runClient("lego", append(common, "run")...)
+	cert := s.verify(testkit.Must(os.ReadFile(chain)))
+	if cert.Equal(first) {
+		t.Error("the new account has no new certificate")
+	}
 	s.runClient("lego", append(common[:len(common)-2], "revoke")...) // lego takes each -d for a certificate.
 	if !s.ca.Record(cert).Revoked {
 		t.Error("the certificate is not revoked")

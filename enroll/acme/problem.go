@@ -77,8 +77,6 @@ func classify(code reason.Code) (status int, kind string) {
 		return http.StatusForbidden, "orderNotReady"
 	case reason.ACMEChallengeFailed:
 		return http.StatusForbidden, "incorrectResponse"
-	case reason.ACMEAlreadyReplaced:
-		return http.StatusConflict, "alreadyReplaced"
 	case reason.RequestAbandoned, reason.ServiceFailed:
 		return http.StatusInternalServerError, "serverInternal"
 	case reason.LedgerUnavailable:

@@ -239,16 +239,13 @@ func TestRefusals(t *testing.T) {
 		{"revocation reason", 400, "badRevocationReason", reason.RevocationReasonRefused, func(*client) *reply {
 			return owner.revoke(cert, 2)
 		}},
-		{"replacing another's certificate", 403, "unauthorized", reason.NotOwnCertificate,
-			func(c *client) *reply { return replace(c, www) }},
+		{"taking a name by replacing its certificate", 400, "rejectedIdentifier", reason.NameNotAllowed,
+			func(*client) *reply {
+				settings := enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, other)}
+				return replace(s.accountOf(testkit.Must(s.credentials.Add(t.Context(), settings))), www)
+			}},
 		{"replacing with other names", 400, "malformed", reason.RequestMalformed, func(*client) *reply {
 			return replace(owner, other)
-		}},
-		{"replacing twice", 409, "alreadyReplaced", reason.ACMEAlreadyReplaced, func(c *client) *reply {
-			replace(owner, www).want(c.t, "ready")
-			s.advance(25 * time.Hour) // An expired order does not count.
-			replace(owner, www).want(c.t, "ready")
-			return replace(owner, www)
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

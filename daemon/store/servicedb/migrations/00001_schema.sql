@@ -136,7 +136,7 @@ CREATE TABLE acme_orders (
     status     TEXT NOT NULL,
     data       TEXT NOT NULL,   -- JSON: the whole order with its authorisations
     serial     TEXT,            -- of the certificate, in hex
-    replaces   TEXT,            -- serial of the certificate that the order replaces, in hex
+    replaces   TEXT,            -- unused, like its index; both stay because existing databases have them
     expires_at BIGINT NOT NULL,
     purge_at   BIGINT NOT NULL,
     stranger   TEXT NOT NULL DEFAULT '' -- as in its account
