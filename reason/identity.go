@@ -190,7 +190,7 @@ var (
 		"The person is about to be erased. Cancel the erasure first.")
 )
 
-// Phones (1720-1739).
+// Phones and SIM cards (1720-1739).
 var (
 	CalloutFailed = code(1720, "callout-failed",
 		"The operator's SIM platform or entitlement server gave no usable answer in time.")
@@ -200,4 +200,10 @@ var (
 		"A link works for ten minutes in one browser, and only for an account that has nothing but its number.")
 	WebhookQueueFull = code(1723, "webhook-queue-full",
 		"Too many events wait for the operator's webhook. Check it with quorate serve webhook list.")
+	CardUnreachable = code(1730, "card-unreachable",
+		"The card's IoT SAFE applet does not answer. Check the card's name, and give the applet's id with ?aid=HEX.")
+	CardHasNoKey = code(1731, "card-has-no-key",
+		"The card has no key with this id yet. Generate one with quorate person enrol or quorate device new.")
+	CardKeyUnusable = code(1732, "card-key-unusable",
+		"The card does not sign with this key, and Quorate never replaces one. Ask the card's issuer for the id of a P-256 signing key, and give it with ?key=HEX.")
 )

@@ -64,7 +64,7 @@ func Ranges() []Range {
 		{1660, 1679, "Templates and the inventory", "See docs/guides/operator/templates.md."},
 		{1680, 1699, "Enrolment credentials", "See docs/guides/operator/credentials.md."},
 		{1700, 1719, "Phone numbers and subscriber records", "See docs/guides/operator/numbers.md."},
-		{1720, 1739, "Phones", "See docs/guides/operator/phones.md."},
+		{1720, 1739, "Phones and SIM cards", "See docs/guides/operator/phones.md."},
 		{1760, 1779, "Sealed values", "See docs/guides/app/sealed-values.md."},
 		{1780, 1799, "Readers of private channels", "See docs/guides/member/channels.md."},
 	}

@@ -113,9 +113,9 @@ func usualHash(public crypto.PublicKey) crypto.Hash {
 }
 
 // TLSSchemes returns the value of tls.Certificate.SupportedSignatureAlgorithms for a key, or nil if it has no limits.
-// In TLS 1.2 the client's preferred hash would otherwise win, but an agent has only one hash for each curve.
+// In TLS 1.2 the client's preferred hash would otherwise win, but an agent or a card has one hash for each curve.
 func TLSSchemes(key crypto.Signer) []tls.SignatureScheme {
-	if k, ok := key.(*externalKey); !ok || scheme(k.name) != agentScheme {
+	if k, ok := key.(*externalKey); !ok || scheme(k.name) == "pkcs11" {
 		return nil
 	}
 	return map[crypto.Hash][]tls.SignatureScheme{

@@ -65,7 +65,11 @@ func (k *externalKey) SignMessage(random io.Reader, message []byte, opts crypto.
 // call runs sign on a copy of data, because sign may outlive the call.
 func (k *externalKey) call(data []byte, sign func([]byte) ([]byte, error)) ([]byte, error) {
 	var signature []byte
-	done, timeout := make(chan error, 1), time.After(signTimeout)
+	limit := signTimeout
+	if isCard(k.name) {
+		limit = cardTimeout
+	}
+	done, timeout := make(chan error, 1), time.After(limit)
 	select {
 	case k.calls <- struct{}{}:
 		go func(own []byte) {
@@ -75,13 +79,13 @@ func (k *externalKey) call(data []byte, sign func([]byte) ([]byte, error)) ([]by
 			done <- err
 		}(append([]byte(nil), data...))
 	case <-timeout:
-		return nil, k.slow(signTimeout)
+		return nil, k.slow(limit)
 	}
 	select {
 	case err := <-done:
 		return signature, tokenError(k.name, err)
 	case <-timeout:
-		return nil, k.slow(signTimeout)
+		return nil, k.slow(limit)
 	}
 }
 

@@ -4,10 +4,11 @@
 //	softkms:path=ca.key
 //	pkcs11:module-path=/usr/lib/softhsm/libsofthsm2.so;token=quorate;id=01;object=ca?pin-source=/run/secrets/pin
 //	ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent
+//	at:/dev/ttyUSB2?key=01, or pcsc:Omnikey, for a SIM (see package esim)
 //
-// A key file may hold one of the last two forms in place of a key. Every command and setting that names a key file can
-// therefore use a key outside the process. Such a key fails with [ErrUnavailable] while its module is away, and works
-// again when the module returns.
+// A key file may hold one of the last three forms in place of a key. Every command and setting that names a key file
+// can therefore use a key outside the process. Such a key fails with [ErrUnavailable] while its module is away, and
+// works again when the module returns.
 //
 // A key file may be encrypted. Its passphrase comes from the first of these that is available: the file named by
 // pin-source in a softkms URI, the file named by $QUORATE_KEY_PASSPHRASE_FILE, $QUORATE_KEY_PASSPHRASE, the terminal.
@@ -36,7 +37,7 @@ func scheme(name string) string {
 	s = strings.ToLower(s)
 	known := []string{
 		"softkms", "pkcs11", agentScheme, "awskms", "azurekms", "cloudkms", "capi", "mackms", "sshagentkms", "tpmkms",
-		"yubikey",
+		"yubikey", "at", "pcsc",
 	}
 	if !ok || !slices.Contains(known, s) {
 		return ""
@@ -57,15 +58,20 @@ func Redact(name string) string {
 
 // Permitted reports whether a name that came over the network may be opened. A PKCS#11 URI loads a library and tries a
 // PIN, so it may differ from one of the trusted URIs only in id and object. Likewise, only the fingerprint of a key in
-// an SSH agent may differ. A trusted name may be a file that holds a URI. Any other name is permitted.
+// an SSH agent may differ, and nothing in the name of a card. A trusted name may be a file that holds a URI.
+// Any other name is permitted.
 func Permitted(name string, trusted ...string) bool {
-	return !external(name) || tokenOf(name) != "" && slices.ContainsFunc(trusted, func(t string) bool {
+	return !IsExternal(name) || tokenOf(name) != "" && slices.ContainsFunc(trusted, func(t string) bool {
 		return tokenOf(cmp.Or(Reference(t), t)) == tokenOf(name)
 	})
 }
 
 // tokenOf returns the parts of a URI that name a token and its PIN, or an agent. It returns "" for any other name.
+// A card's name counts as a whole, because the card's other keys may belong to others.
 func tokenOf(name string) string {
+	if isCard(name) {
+		return name
+	}
 	if scheme(name) == agentScheme {
 		_, socket, _ := strings.Cut(name, "?")
 		return agentScheme + ":?" + socket
@@ -81,6 +87,9 @@ func tokenOf(name string) string {
 
 // Open returns an existing key. It refuses a file that other users can read.
 func Open(name string) (crypto.Signer, error) {
+	if isCard(name) {
+		return openCard(name)
+	}
 	switch scheme(name) {
 	case "pkcs11":
 		key, err := openPKCS11(name)
@@ -102,6 +111,9 @@ func Open(name string) (crypto.Signer, error) {
 // Create generates a key and stores it, in a file with mode 0600 or inside a token. RSA keys have 3072 bits. A PKCS#11
 // URI needs both id and object. If the key exists, the error wraps fs.ErrExist and the key is left alone.
 func Create(name string, kind profile.KeyKind) (crypto.Signer, error) {
+	if isCard(name) {
+		return createOnCard(name, kind)
+	}
 	if scheme(name) == "pkcs11" {
 		if err := createPKCS11(name, kind); err != nil {
 			return nil, tokenError(name, err)
@@ -140,7 +152,7 @@ func filePath(name string) (string, error) {
 	case "cloudkms":
 		return "", cloudError(s, "Google's PKCS#11 library for Cloud KMS, libkmsp11.so")
 	default:
-		return "", fmt.Errorf("the KMS %q is not supported; use a key file, or a pkcs11: or ssh-agent: URI", s)
+		return "", fmt.Errorf("the KMS %q is not supported; use a key file, or a pkcs11:, ssh-agent:, at: or pcsc: URI", s)
 	}
 }
 

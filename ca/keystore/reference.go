@@ -18,13 +18,15 @@ import (
 // maxReference is the maximum size of a file with a URI or a passphrase, in bytes.
 const maxReference = 4 << 10
 
-// external reports whether a name is the URI of a key outside the process.
-func external(name string) bool { return scheme(name) == "pkcs11" || scheme(name) == agentScheme }
+// IsExternal reports whether a name is the URI of a key outside the process.
+func IsExternal(name string) bool {
+	return scheme(name) == "pkcs11" || scheme(name) == agentScheme || isCard(name)
+}
 
 // Reference returns the URI in a key file that refers to a key outside the process. It returns "" for any other file.
 func Reference(path string) string {
 	data, _ := readSmall(path) // The caller then reads the file as a key, and reports the error.
-	if name := strings.TrimSpace(string(data)); external(name) && !strings.Contains(name, "\n") {
+	if name := strings.TrimSpace(string(data)); IsExternal(name) && !strings.Contains(name, "\n") {
 		return name
 	}
 	return ""
@@ -61,17 +63,20 @@ func openReference(path, name string) (crypto.Signer, error) {
 	return key, nil
 }
 
-// Refer writes a new key file that refers to an existing key in a PKCS#11 module or an SSH agent, and returns the key.
+// Refer writes a new key file that refers to an existing key outside the process, and returns the key.
 func Refer(path, name string) (crypto.Signer, error) {
-	if !external(name) {
-		return nil, fmt.Errorf("%s is not a pkcs11: or ssh-agent: URI", Redact(name))
+	if !IsExternal(name) {
+		return nil, fmt.Errorf("%s is not a pkcs11:, ssh-agent:, at: or pcsc: URI", Redact(name))
 	}
 	key, err := Open(name)
 	if err != nil {
 		return nil, err
 	}
-	return key, durable.Create(path, []byte(name+"\n"), 0o600)
+	return key, WriteReference(path, name)
 }
+
+// WriteReference is like [Refer] for a key that the caller has opened. The name must satisfy [IsExternal].
+func WriteReference(path, name string) error { return durable.Create(path, []byte(name+"\n"), 0o600) }
 
 // CreateIn generates a key in the token that a PKCS#11 URI names, and writes a new key file that refers to it. The key
 // gets a random id, and the file's name as its label. If Quorate cannot keep such a key in a token, the error wraps

@@ -10,6 +10,10 @@ import (
 // Scrub removes deleted rows from an SQLite database's files. SQLite has already overwritten them in the current pages,
 // so it remains to write those pages back and to truncate the write-ahead log. For PostgreSQL, Scrub does nothing.
 //
+// Fragments can remain. When SQLite rearranges a page, it may leave an old copy of a row in the page's unused space,
+// and deleting the row does not reach that copy. Only VACUUM does, which would block all writers while it rewrites the
+// whole file. So that is a step for the operator; see "Erase" in docs/guides/operator/persons.md.
+//
 // A reader's snapshot keeps the log alive, and reads that overlap could do so for ever. So Scrub waits for the running
 // reads, and holds new ones back until it is done. It fails instead of waiting long for another process, such as a
 // backup. [FinishScrub] then repeats it.

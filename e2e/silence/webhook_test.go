@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/callout"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
@@ -68,8 +68,8 @@ func (s *service) causeNotice(ctx context.Context, number string) error {
 	if _, err := subscriber.Enrol(ctx, s.OpOne.Admin, s.OpOne.Issuer(), number, nil); err != nil {
 		return err
 	}
-	card := testkit.Must(esim.Connect(esim.NewSoftCard(), esim.Options{}))
-	possession := testkit.Must(person.ProvePossession(testkit.Must(card.GenerateKey()), number))
+	card := testkit.Must(esim.NewSoftKey())
+	possession := testkit.Must(person.ProvePossession(card, number))
 	request := persons.Request{Person: number, NewKey: &person.NewKey{Card: &possession}}
 	_, err := admin.Post[persons.View](ctx, s.OpOne.Admin, persons.Path+"add-key", request)
 	return err

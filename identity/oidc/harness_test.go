@@ -27,12 +27,12 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
@@ -167,7 +167,7 @@ type subscriber struct {
 }
 
 func newCard() crypto.Signer {
-	return testkit.Must(testkit.Must(esim.Connect(esim.NewSoftCard(), esim.Options{})).GenerateKey())
+	return testkit.Must(esim.NewSoftKey())
 }
 
 func (o *operator) phoneWith(did string, card crypto.Signer) *subscriber {

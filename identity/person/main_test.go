@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -28,7 +28,7 @@ func expect(t *testing.T, what string, err error, want reason.Code) {
 }
 
 func newCard() crypto.Signer {
-	return testkit.Must(testkit.Must(esim.Connect(esim.NewSoftCard(), esim.Options{})).GenerateKey())
+	return testkit.Must(esim.NewSoftKey())
 }
 
 func keyOf(card crypto.Signer) login.Key { return testkit.Must(login.CardKey(card)) }

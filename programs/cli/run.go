@@ -41,7 +41,13 @@ const defaultGOGC = 200
 
 // Main runs root with the arguments of the process and returns the exit code. An interrupt cancels the command.
 func Main(root *cobra.Command) int {
-	ctx, stop := signal.NotifyContext(withUserConfigDir(context.Background()), os.Interrupt, syscall.SIGTERM)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	// A command must also clean up when its terminal goes away, or a SIM would keep one of its few channels open. Under
+	// nohup, the signal stays ignored.
+	if !signal.Ignored(syscall.SIGHUP) {
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(withUserConfigDir(context.Background()), signals...)
 	defer stop()
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(defaultGOGC)

@@ -2,8 +2,10 @@
 package device
 
 import (
+	"crypto"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -11,9 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // New returns the command "device".
@@ -29,6 +33,7 @@ ORG/SERIAL to a command of "quorate cert".`
 // deviceNew holds the flags of "device new".
 type deviceNew struct {
 	profile, org, serial, out, kind string
+	key                             string // the name of a key to use, or empty to generate one
 	dns                             []string
 	hardware                        string   // profile iot
 	instance, country, home         string   // profile nf
@@ -38,12 +43,17 @@ type deviceNew struct {
 func newDeviceNew() *cobra.Command {
 	var n deviceNew
 	cmd := &cobra.Command{
-		Use:   "new --org ORG --serial SERIAL --out DIR [--profile small-cell] [--dns NAME]... [--key-type p256]",
+		Use:   "new --org ORG --serial SERIAL --out DIR [--profile small-cell] [--dns NAME]... [--key-type p256 | --key KEY]",
 		Short: "Generate a key and a self-issued certificate",
 		Long: `Generate a key and a self-issued certificate, and write them to DIR/key.pem (mode 0600) and
 DIR/cert.pem. This needs no network. A network function (--profile nf) has an instance id, a home domain and types
-instead of a serial.`,
+instead of a serial.
+
+With --key, the certificate is for a key that stays where it is: in a file, a PKCS#11 module, an SSH agent or a SIM. A
+SIM generates the key if its slot is empty, and never replaces one. For the URI of a module, an agent or a SIM,
+DIR/key.pem refers to the key. For a key file, the command writes only the certificate.`,
 		Example: "  quorate device new --profile small-cell --org acme-cells --serial ACME-000001 --out dev1\n" +
+			"  quorate device new --org acme-cells --serial ACME-000002 --key at:/dev/ttyUSB2 --out dev2\n" +
 			"  quorate device new --profile nf --org op-one --country XX --home-domain 5gc.op-one.example \\\n" +
 			"    --nf-type AMF --dns amf1.op-one.example --out amf1",
 	}
@@ -54,6 +64,7 @@ instead of a serial.`,
 	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example in lower case, or none with profile iot)")
 	f.StringVar(&n.out, "out", "", "directory for key.pem and cert.pem; existing files are never overwritten")
 	f.StringVar(&n.kind, "key-type", "p256", input.KeyKindHelp())
+	f.StringVar(&n.key, "key", "", "the device's key file or URI, such as at:DEVICE for the SIM in a modem (default: a new key)")
 	f.StringVar(&n.hardware, "hardware-type", "",
 		"with profile iot: the hardware type (hwType of RFC 4108), a dotted OID")
 	f.StringVar(&n.instance, "instance", "",
@@ -76,29 +87,69 @@ func (n *deviceNew) run(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	k, err := input.Named("key type", n.kind, input.KeyKinds())
-	if err != nil {
-		return nil, err
+	if cmd.Flags().Changed("key") && n.key == "" { // An unset variable must not put a SIM device's key into a file.
+		return nil, input.Usage(errors.New("--key is empty; name the device's key, or leave the flag out to generate one"))
 	}
-	if cfg.Key, err = ca.GenerateKey(k, rand.Reader); err != nil {
-		return nil, err
+	if n.key != "" && cmd.Flags().Changed("key-type") {
+		return nil, input.Usage(fmt.Errorf("--key-type %s is for a new key file; leave it out with --key", n.kind))
+	}
+	cfg.Key, err = n.deviceKey()
+	if err != nil {
+		return nil, input.Usage(err)
 	}
 	der, err := ca.SelfIssue(*cfg)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := os.MkdirAll(n.out, 0o755); err != nil {
+	written, err := n.write(cfg.Key, der)
+	if err != nil {
 		return nil, input.Usage(err)
+	}
+	return written, nil
+}
+
+// deviceKey returns the key that --key names, or a new key in memory.
+func (n *deviceNew) deviceKey() (crypto.Signer, error) {
+	if n.key == "" {
+		kind, err := input.Named("key type", n.kind, input.KeyKinds())
+		if err != nil {
+			return nil, err
+		}
+		return ca.GenerateKey(kind, rand.Reader)
+	}
+	key, err := keystore.Open(n.key)
+	if code, _ := reason.CodeOf(err); code == reason.CardHasNoKey && keystore.IsExternal(n.key) {
+		return keystore.Create(n.key, profile.P256)
+	}
+	return key, err
+}
+
+// write writes the certificate, and a key file unless --key names one.
+func (n *deviceNew) write(key crypto.Signer, der []byte) (*cli.Summary, error) {
+	if err := os.MkdirAll(n.out, 0o755); err != nil {
+		return nil, err
 	}
 	keyFile, certFile := filepath.Join(n.out, "key.pem"), filepath.Join(n.out, "cert.pem")
-	if err := ca.WriteKey(keyFile, cfg.Key); err != nil {
-		return nil, input.Usage(err)
+	if n.key != "" && !keystore.IsExternal(n.key) {
+		if err := ca.WriteCertificate(certFile, der); err != nil {
+			return nil, err
+		}
+		return cli.Summarise(map[string]string{"certificate_file": certFile}, "%s", certFile), nil
+	}
+	var err error
+	if n.key == "" {
+		err = ca.WriteKey(keyFile, key)
+	} else {
+		err = keystore.WriteReference(keyFile, n.key)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if err := ca.WriteCertificate(certFile, der); err != nil {
-		return nil, input.Usage(errors.Join(err, os.Remove(keyFile))) // The new key is useless without its certificate.
+		return nil, errors.Join(err, os.Remove(keyFile)) // The new file is useless without its certificate.
 	}
-	return cli.Summarise(map[string]string{"key_file": keyFile, "certificate_file": certFile}, "%s", keyFile).Add("%s",
-		certFile), nil
+	files := map[string]string{"key_file": keyFile, "certificate_file": certFile}
+	return cli.Summarise(files, "%s", keyFile).Add("%s", certFile), nil
 }
 
 // config returns the certificate's configuration, except for its key.

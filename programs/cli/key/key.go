@@ -55,10 +55,10 @@ func showKey(w io.Writer, k cli.GeneratedKey) error {
 func newKeyAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME URI",
-		Short: "Refer to a key in a hardware module or an SSH agent",
+		Short: "Refer to a key in a hardware module, an SSH agent or a SIM",
 		Long: `Write NAME.key, which holds only the URI of an existing key, and NAME.pub. Every command and setting
 that takes a key file accepts NAME.key. The URI starts with pkcs11:, or with ssh-agent: and a fingerprint from
-"ssh-add -l".`,
+"ssh-add -l". A SIM is at:DEVICE in a modem, or pcsc:[READER] in a reader.`,
 		Example: "  quorate key add keys/cosigning 'ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent'",
 		Args:    cobra.ExactArgs(2),
 	}

@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/daemon/admin"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -128,13 +128,8 @@ func newPersonRoute(name, short string) *cobra.Command {
 }
 
 // endorsement has the key on a card endorse a new key.
-func endorsement(name string, of *persons.View, added login.Key) (_ *login.Endorsement, err error) {
-	card, err := esim.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, card.Close()) }()
-	key, err := card.Key()
+func endorsement(name string, of *persons.View, added login.Key) (*login.Endorsement, error) {
+	key, err := esim.Open(name)
 	if err != nil {
 		return nil, err
 	}

@@ -19,12 +19,12 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/identity/did"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -116,7 +116,7 @@ func (p *personTest) expect(what string, err error, want reason.Code) {
 }
 
 func (p *personTest) card(name string) crypto.Signer {
-	return testkit.Must(testkit.Must(esim.Open(p.file(name))).Key())
+	return testkit.Must(esim.Open(p.file(name)))
 }
 
 func (p *personTest) login(id, card string, consent []byte) (*person.Authentication, error) {
@@ -346,7 +346,7 @@ func testCSV(p *personTest) {
 	for i := 1; i < valid; i++ {
 		number := fmt.Sprintf("+86139%08d", i)
 		proof := testkit.Must(person.ProvePossession(
-			testkit.Must(testkit.Must(esim.Connect(esim.NewSoftCard(), esim.Options{})).GenerateKey()), number))
+			testkit.Must(esim.NewSoftKey()), number))
 		text += fmt.Sprintf("%s,,,%s,%s\n", number, base64.StdEncoding.EncodeToString(proof.SPKI),
 			base64.StdEncoding.EncodeToString(proof.Proof))
 	}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/reason"
@@ -60,13 +60,8 @@ signing. With --yes the command asks nothing, not even for the matching code, so
 	}, cli.ShowSummary)
 }
 
-func (f *approveFlags) run(cmd *cobra.Command) (_ *cli.Summary, err error) {
-	card, err := esim.Open(f.card)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, card.Close()) }()
-	key, err := card.Key()
+func (f *approveFlags) run(cmd *cobra.Command) (*cli.Summary, error) {
+	key, err := esim.Open(f.card)
 	if err != nil {
 		return nil, err
 	}

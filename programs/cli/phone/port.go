@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -45,13 +45,8 @@ Afterwards the person has one key: that of --new-card, or else that of --card.`,
 	}, cli.ShowSummary)
 }
 
-func (f *portFlags) run(cmd *cobra.Command) (_ *cli.Summary, err error) {
-	card, err := esim.Open(f.card)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, card.Close()) }()
-	key, err := card.Key()
+func (f *portFlags) run(cmd *cobra.Command) (*cli.Summary, error) {
+	key, err := esim.Open(f.card)
 	if err != nil {
 		return nil, err
 	}
@@ -108,13 +103,8 @@ func (f *portFlags) draft(cmd *cobra.Command, key crypto.Signer) (r *person.Port
 }
 
 // Possession proves that a card's key takes part in a request. It generates the key if the card has none.
-func Possession(name, phone string) (_ person.Possession, err error) {
-	card, err := esim.Create(name)
-	if err != nil {
-		return person.Possession{}, err
-	}
-	defer func() { err = errors.Join(err, card.Close()) }()
-	key, err := card.EnsureKey()
+func Possession(name, phone string) (person.Possession, error) {
+	key, _, err := esim.OpenOrGenerate(name)
 	if err != nil {
 		return person.Possession{}, err
 	}

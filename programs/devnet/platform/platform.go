@@ -12,9 +12,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/identity/callout"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -86,16 +86,11 @@ func serve[In any](do func(operator string, in In) any) http.HandlerFunc {
 }
 
 func (p *Platform) sign(operator string, r callout.SignRequest) any {
-	card, err := esim.Open(filepath.Join(p.dir, "services", filepath.Base(operator), filepath.Base(r.Phone)+".card"))
+	key, err := esim.Open(filepath.Join(p.dir, "services", filepath.Base(operator), filepath.Base(r.Phone)+".card"))
 	if err != nil {
 		return callout.SignAnswer{Result: callout.Unreachable}
 	}
-	defer card.Close()
-	key, err := card.Key()
-	var signature []byte
-	if err == nil {
-		signature, err = key.Sign(rand.Reader, r.Hash, crypto.SHA256)
-	}
+	signature, err := key.Sign(rand.Reader, r.Hash, crypto.SHA256)
 	if err != nil {
 		return callout.SignAnswer{Result: callout.Unreachable}
 	}

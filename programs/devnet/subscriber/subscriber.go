@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/daemon/admin"
-	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/programs/operator/persons"
@@ -32,11 +32,7 @@ type Subscriber struct {
 // Enrol generates a key on a software eSIM in memory, and enrols its owner with the operator that has this admin API
 // and this issuer.
 func Enrol(ctx context.Context, api *admin.Client, issuer, number string, claims map[string]any) (*Subscriber, error) {
-	card, err := esim.Connect(esim.NewSoftCard(), esim.Options{})
-	if err != nil {
-		return nil, err
-	}
-	key, err := card.GenerateKey()
+	key, err := esim.NewSoftKey()
 	if err != nil {
 		return nil, err
 	}

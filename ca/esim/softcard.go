@@ -18,11 +18,12 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// A SoftCard is a Transport with a card in software behind it. It implements the IoT SAFE commands that this package
+// A softCard is a transport with a card in software behind it. It implements the IoT SAFE commands that this package
 // sends. It serves development and tests: anyone who can read its file has its keys. It is not safe for concurrent use.
-type SoftCard struct {
+type softCard struct {
 	path     string            // empty for a card in memory
 	keys     map[string][]byte // P-256 scalars by their hexadecimal ids
+	isNew    bool              // the file does not exist yet
 	channels [4]softChannel
 }
 
@@ -40,15 +41,16 @@ type softFile struct {
 
 const softFormat = "quorate software eSIM"
 
-// NewSoftCard returns an empty card in memory.
-func NewSoftCard() *SoftCard { return &SoftCard{keys: map[string][]byte{}} }
+// newSoftCard returns an empty card in memory.
+func newSoftCard() *softCard { return &softCard{keys: map[string][]byte{}} }
 
 // openSoftCard reads a card's file. With create, a missing file is an empty card, which is written with its first key.
-func openSoftCard(path string, create bool) (*SoftCard, error) {
-	c := NewSoftCard()
+func openSoftCard(path string, create bool) (*softCard, error) {
+	c := newSoftCard()
 	c.path = path
 	f, err := os.Open(path)
 	if create && errors.Is(err, os.ErrNotExist) {
+		c.isNew = true
 		return c, nil
 	}
 	if err != nil {
@@ -64,35 +66,43 @@ func openSoftCard(path string, create bool) (*SoftCard, error) {
 }
 
 // save replaces the card's file in one step. The file has mode 0600.
-func (c *SoftCard) save(keys map[string][]byte) error {
+func (c *softCard) save(keys map[string][]byte) error {
 	if c.path == "" {
 		return nil
 	}
+	content, err := json.Marshal(softFile{softFormat, keys})
+	if err != nil {
+		return err
+	}
+	if c.isNew { // This fails if another process has created the card meanwhile, so that its key survives.
+		return durable.Create(c.path, content, 0o600)
+	}
 	return durable.Write(c.path, 0o600, func(w io.Writer) error {
-		return json.NewEncoder(w).Encode(softFile{softFormat, keys})
+		_, err := w.Write(content)
+		return err
 	})
 }
 
 // Close resets the card, as a loss of power does. The keys remain.
-func (c *SoftCard) Close() error {
+func (c *softCard) Close() error {
 	clear(c.channels[:])
 	return nil
 }
 
-// Transmit implements Transport. It fails only if a new key cannot be saved.
-func (c *SoftCard) Transmit(apdu []byte) ([]byte, error) {
+// Transmit implements transport. It fails only if a new key cannot be saved.
+func (c *softCard) Transmit(apdu []byte) ([]byte, error) {
 	data, err := c.execute(apdu)
-	status, refused := errors.AsType[Status](err)
+	result, isStatus := errors.AsType[status](err)
 	switch {
 	case err == nil:
-		status = statusOK
-	case !refused:
+		result = statusOK
+	case !isStatus:
 		return nil, err
 	}
-	return append(data, byte(status>>8), byte(status)), nil
+	return append(data, byte(result>>8), byte(result)), nil
 }
 
-func (c *SoftCard) execute(apdu []byte) ([]byte, error) {
+func (c *softCard) execute(apdu []byte) ([]byte, error) {
 	if len(apdu) < 4 {
 		return nil, statusLength
 	}
@@ -127,12 +137,12 @@ func (c *SoftCard) execute(apdu []byte) ([]byte, error) {
 	}
 	response, err := c.applet(channel, ins, p1, data)
 	if len(response) > 0 {
-		channel.pending, err = response, Status(0x6100+len(response))
+		channel.pending, err = response, status(0x6100+len(response))
 	}
 	return nil, err
 }
 
-func (c *SoftCard) manageChannel(p1, p2 byte) ([]byte, error) {
+func (c *softCard) manageChannel(p1, p2 byte) ([]byte, error) {
 	if p1 == channelClose && p2 > 0 && int(p2) < len(c.channels) {
 		c.channels[p2] = softChannel{}
 		return nil, nil
@@ -149,12 +159,14 @@ func (c *SoftCard) manageChannel(p1, p2 byte) ([]byte, error) {
 	return nil, statusChannel
 }
 
-func (c *SoftCard) applet(channel *softChannel, ins, p1 byte, data []byte) (response []byte, err error) {
+func (c *softCard) applet(channel *softChannel, ins, p1 byte, data []byte) (response []byte, err error) {
 	signer := channel.signer
 	channel.signer = nil
 	switch {
 	case ins == insGenerateKeyPair:
 		return c.generate(find(data, tagPrivateKeyID))
+	case ins == insGetData && p1 == tagPrivateKeyInfo:
+		return c.describe(find(data, tagPrivateKeyID)), nil
 	case ins == insReadPublicKey:
 		return c.publicKey(find(data, tagPublicKeyID))
 	case ins == insSignInit && p1 == sessionClose:
@@ -181,7 +193,16 @@ func (c *SoftCard) applet(channel *softChannel, ins, p1 byte, data []byte) (resp
 	return tlv(tagSignature, append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...)...), nil
 }
 
-func (c *SoftCard) key(id []byte) (*ecdsa.PrivateKey, error) {
+// describe returns the state of a private key's slot. The card has a slot for every id.
+func (c *softCard) describe(id []byte) []byte {
+	state := tlv(tagObjectState, stateEmpty)
+	if _, filled := c.keys[hex.EncodeToString(id)]; filled {
+		state = tlv(tagObjectState, stateFilled)
+	}
+	return tlv(tagPrivateKeyInfo, slices.Concat(tlv(tagPrivateKeyID, id...), state)...)
+}
+
+func (c *softCard) key(id []byte) (*ecdsa.PrivateKey, error) {
 	scalar, ok := c.keys[hex.EncodeToString(id)]
 	if !ok {
 		return nil, statusConditions
@@ -189,7 +210,7 @@ func (c *SoftCard) key(id []byte) (*ecdsa.PrivateKey, error) {
 	return ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar)
 }
 
-func (c *SoftCard) publicKey(id []byte) ([]byte, error) {
+func (c *softCard) publicKey(id []byte) ([]byte, error) {
 	key, err := c.key(id)
 	if err != nil {
 		return nil, err
@@ -198,7 +219,7 @@ func (c *SoftCard) publicKey(id []byte) ([]byte, error) {
 	return tlv(tagPublicKey, tlv(tagECCKey, tlv(tagPoint, point...)...)...), err
 }
 
-func (c *SoftCard) generate(id []byte) ([]byte, error) {
+func (c *softCard) generate(id []byte) ([]byte, error) {
 	if len(id) == 0 || len(id) > 20 {
 		return nil, statusData
 	}

@@ -50,8 +50,8 @@ func TestPCSC(t *testing.T) {
 	const name = "pcsc:Quorate test 00 00"
 	conn := await(t, func() (net.Conn, error) { return net.Dial("tcp", address) })
 	defer conn.Close()
-	go serveVirtualReader(conn, NewSoftCard())
-	await(t, func() (*Card, error) { return Open(name) }).Close()
+	go serveVirtualReader(conn, newSoftCard())
+	await(t, func() (transport, error) { return openReader(name[len("pcsc:"):]) }).Close()
 	checkCard(t, name)
 }
 
@@ -69,7 +69,7 @@ func await[T any](t *testing.T, try func() (T, error)) T {
 }
 
 // serveVirtualReader answers the driver. Each message has a two-byte length. A message of one byte controls the card.
-func serveVirtualReader(conn net.Conn, card *SoftCard) {
+func serveVirtualReader(conn net.Conn, card *softCard) {
 	const getATR = 4
 	for {
 		var length uint16

@@ -17,7 +17,7 @@ type reader struct {
 
 // openReader connects to the first card in a reader whose name contains the text. The connection is exclusive, because
 // another program's command would discard a response that is waiting for GET RESPONSE.
-func openReader(text string) (Transport, error) {
+func openReader(text string) (transport, error) {
 	context, err := scard.EstablishContext()
 	if err != nil {
 		return nil, fmt.Errorf("reaching the PC/SC service: %w", err)
