@@ -5,12 +5,9 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net/url"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/strongswan/govici/vici"
 
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon"
@@ -134,17 +131,25 @@ func TestPrivateNamesAndTheMark(t *testing.T) {
 	// VICI does not say which certificate a peer used, so a refused one with the same identity ends the SA.
 	for _, name := range []string{"marked", "rival"} {
 		both := []*mirror.Certificate{certs["private"], certs[name]}
-		if (Rules{{Holders: ours}}).decideSA(ikeSA{established: noon}, both, noon) == nil {
+		if (Rules{{Holders: ours}}).decideSA(ikeSA{}, both, flush{}, noon) == nil {
 			t.Errorf("%s passes for one of the operator's systems", name)
 		}
 	}
+}
+
+// flushAt returns a flush some time before noon, in a log that grows by one entry each second.
+func flushAt(ago time.Duration) flush {
+	at := noon.Add(-ago)
+	return flush{size: uint64(at.Unix()), time: at}
 }
 
 func TestDecideSA(t *testing.T) {
 	type certs = []*mirror.Certificate
 	rules, good := Rules{{Holders: []string{"op-one"}}}, cell(nil)
 	revoked := func(ago time.Duration) *mirror.Certificate {
-		return cell(func(c *mirror.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-ago) })
+		return cell(func(c *mirror.Certificate) {
+			c.Status, c.Since, c.Cause = ledger.Revoked, noon.Add(-ago), flushAt(ago).size
+		})
 	}
 	expired := cell(func(c *mirror.Certificate) { c.NotAfter = noon.Add(-time.Second) })
 	rival := cell(func(c *mirror.Certificate) { c.Serial, c.Holder, c.Operator = "OTHER", "op-two", "op-two" })
@@ -166,63 +171,9 @@ func TestDecideSA(t *testing.T) {
 		"reconnected while a CRL was old": {15 * time.Second, certs{good, revoked(20 * time.Second)},
 			reason.PeerRevoked},
 	} {
-		if got := codeOf(rules.decideSA(ikeSA{established: noon.Add(-tc.age)}, tc.certs, noon)); got != tc.want {
+		if got := codeOf(rules.decideSA(ikeSA{after: flushAt(tc.age)}, tc.certs, flushAt(0), noon)); got != tc.want {
 			t.Errorf("%s: got %s, want %s", name, got, tc.want)
 		}
-	}
-}
-
-// A cell that has renewed reconnects at once when the gateway ends the SA of its old certificate. The new SA must stay.
-func TestReconnectAfterRenewal(t *testing.T) {
-	type section = map[string]any
-	old := cell(func(c *mirror.Certificate) { c.Status, c.Since = ledger.Revoked, noon.Add(-100*time.Millisecond) })
-	sa := section{"uniqueid": "2", "remote-id": "cell", "state": "ESTABLISHED", "established": "0"}
-	history := saHistory{}
-	for _, content := range []section{{"up": "yes", "cells": sa}, {"cells": sa}} { // the event, and then a sweep
-		m, err := vici.MarshalMessage(content)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sas := history.read(m, []string{"cells"}, noon)
-		refusal := (Rules{{Holders: []string{"op-one"}}}).decideSA(sas[0], []*mirror.Certificate{old, cell(nil)}, noon)
-		if refusal != nil {
-			t.Errorf("%v: %v", content, refusal)
-		}
-	}
-}
-
-// A peer that may have used a revoked certificate must not make its SA look newer than the revocation by rekeying.
-func TestRekeyKeepsTheAge(t *testing.T) {
-	type section = map[string]any
-	sa := func(id int) section {
-		return section{"uniqueid": strconv.Itoa(id), "remote-id": "cell", "state": "ESTABLISHED", "established": "0"}
-	}
-	history, now, old := saHistory{}, noon, cell(nil)
-	decide := func(content section) reason.Code {
-		t.Helper()
-		m, err := vici.MarshalMessage(section{"cells": content})
-		if err != nil {
-			t.Fatal(err)
-		}
-		sas := history.read(m, []string{"cells"}, now)
-		if len(sas) != 1 {
-			t.Fatalf("got the SAs %v, want one", sas)
-		}
-		return codeOf(Rules{{Holders: []string{"op-one"}}}.decideSA(sas[0], []*mirror.Certificate{old, cell(nil)}, now))
-	}
-	if got := decide(sa(0)); got != reason.Accepted {
-		t.Errorf("a new SA: got %s", got)
-	}
-	for id := range 5 {
-		now = now.Add(time.Second)
-		decide(section{"old": sa(id), "new": sa(id + 1)})
-	}
-	old.Status, old.Since = ledger.Revoked, noon.Add(time.Second)
-	if got := decide(sa(5)); got != reason.PeerRevoked {
-		t.Errorf("after five rekeyings: got %s", got)
-	}
-	if history.forget(now.Add(time.Hour)); len(history) > 0 {
-		t.Errorf("the history keeps %v", history)
 	}
 }
 

@@ -111,7 +111,7 @@ func (g *Gateway) addParts() error {
 		g.CertificatesExpire("trust_store_ca", g.cfg.Path(g.cfg.Files.Bundle))
 	}
 	if g.cfg.StrongSwan != nil {
-		add("strongswan", g.watchStrongSwan)
+		add("strongswan", newTunnelWatcher(g).watch)
 	}
 	if len(g.cfg.Hook) > 0 {
 		add("hook", g.watchHook)

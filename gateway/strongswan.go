@@ -4,13 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"strconv"
 	"time"
-
-	"github.com/strongswan/govici/vici"
 
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
@@ -18,64 +13,31 @@ import (
 )
 
 const (
-	sweepInterval = 5 * time.Second  // between checks of all SAs while nothing changes on the ledger
-	viciTimeout   = 30 * time.Second // for one check of all SAs
-	// revocationLag is how long strongSwan may still accept a revoked certificate, for example because of a CRL.
-	revocationLag = 15 * time.Second
+	sweepInterval = 5 * time.Second // between checks of all SAs while nothing changes on the ledger
+	// listInterval is the time between two lists of all SAs. The events tell the gateway of every new SA, but charon
+	// drops some SAs without an event.
+	listInterval = 10 * time.Minute
 	// catchUpTime is how long a gateway that starts with a stale view has to update it. After that, a stale view ends
 	// all SAs.
 	catchUpTime = 5 * time.Minute
-	// forgetTime is how long the gateway remembers an SA that charon no longer lists. charon does not list a busy SA.
-	forgetTime = 10 * time.Minute
 )
 
-// An ikeSA is an authenticated IKE SA.
-type ikeSA struct {
-	id, connection string
-	identity       string    // the peer's IKE identity
-	established    time.Time // when the peer authenticated; up to a second early if the gateway missed the event
-}
-
-// An saHistory remembers the SAs and when their peers authenticated, by the SA's id.
+// decideSA returns why an SA must end, or nil. certs are the certificates that the peer may have used, and last is the
+// last flush of charon's cache.
 //
-// A peer can rekey its SA at any time without showing a certificate, and charon then reports a new SA with a new age.
-// Without the history, a peer that keeps rekeying would always seem to have just authenticated.
-type saHistory map[string]seenSA
-
-type seenSA struct {
-	ikeSA
-	seen time.Time
-}
-
-// note records an SA, and returns it with the time that was first recorded for it.
-func (h saHistory) note(sa ikeSA, now time.Time) ikeSA {
-	if known, ok := h[sa.id]; ok {
-		sa.established = known.established
-	}
-	h[sa.id] = seenSA{sa, now}
-	return sa
-}
-
-// forget drops the SAs that have not been seen for forgetTime.
-func (h saHistory) forget(now time.Time) {
-	maps.DeleteFunc(h, func(_ string, t seenSA) bool { return now.Sub(t.seen) > forgetTime })
-}
-
-// decideSA returns why an SA must end, or nil. certs are the unexpired certificates that have the peer's identity.
-//
-// VICI does not say which of them the peer used. So the SA ends if none is admitted. It also ends if it may have been
-// established with one that has since been suspended or revoked. A peer that has a good certificate then reconnects.
+// VICI does not say which of them the peer used. So the SA ends if none is admitted. It also ends if one is suspended
+// or revoked, and charon is more aware of that than when the peer authenticated. That can happen twice for each
+// revocation. A peer that has a good certificate then reconnects.
 // So does a peer whose certificate is so new that the view lacks it. Any time allowed for that would also go to a
 // refused peer that spells its identity in a way that the gateway cannot match.
 //
 // Subjects, private names and private addresses have no owner, so several parties can have one identity. The SA then
 // also ends if one of them has a good certificate and is not admitted, because it must not pass for another.
-func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time) *reason.Error {
+func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, last flush, now time.Time) *reason.Error {
 	refusal := rules.Decide(nil, now)
 	for _, c := range certs {
 		own := rules.Decide(c, now)
-		if lag := c.Since.Add(revocationLag); c.Status != ledger.Good &&
-			(sa.established.Before(c.Since) || sa.established.Before(lag) && now.After(lag)) {
+		if c.Status != ledger.Good && sa.after.awareness(c) < last.awareness(c) {
 			return own
 		}
 		if own != nil && (own.Code == reason.PeerNotAllowed || own.Code == reason.PeerDeactivated) &&
@@ -98,155 +60,154 @@ func sameParty(a, b *mirror.Certificate) bool {
 		(a.Vendor != "" || a.Operator == b.Operator)
 }
 
-// read returns the authenticated SAs of the named connections in a list-sa, ike-updown or ike-rekey message.
-func (h saHistory) read(m *vici.Message, connections []string, now time.Time) (out []ikeSA) {
-	for _, connection := range connections {
-		section, ok := m.Get(connection).(*vici.Message)
-		if !ok {
-			continue
-		}
-		old, hasOld := section.Get("old").(*vici.Message)
-		successor, hasNew := section.Get("new").(*vici.Message)
-		switch state := field(section, "state"); {
-		case hasOld && hasNew:
-			sa := h.note(parseSA(old, connection, now), now)
-			delete(h, sa.id)
-			sa.id = field(successor, "uniqueid")
-			out = append(out, h.note(sa, now))
-		case m.Get("up") == "yes":
-			// The age in whole seconds could put a cell that reconnects at once before the revocation that ended its
-			// last SA.
-			sa := parseSA(section, connection, now)
-			sa.established = now
-			out = append(out, h.note(sa, now))
-		case state == "ESTABLISHED" || state == "REKEYING" || state == "DELETING":
-			out = append(out, h.note(parseSA(section, connection, now), now))
-		}
-	}
-	return out
+// A tunnelWatcher terminates the SAs that the gateway refuses. Its history outlasts a connection to charon.
+type tunnelWatcher struct {
+	g       *Gateway
+	history *saHistory
+	charon  *viciSession // the current connection
+
+	lastChange uint64          // mirror.State.LastChange at the last flush
+	settled    time.Time       // from when OCSP responses and CRLs show that change
+	changed    map[string]bool // the DIDs that were changed between the last two flushes
 }
 
-func parseSA(section *vici.Message, connection string, now time.Time) ikeSA {
-	age, _ := strconv.Atoi(field(section, "established")) // An event may not have it.
-	return ikeSA{id: field(section, "uniqueid"), connection: connection, identity: field(section, "remote-id"),
-		established: now.Add(-time.Duration(age+1) * time.Second)}
+func newTunnelWatcher(g *Gateway) *tunnelWatcher {
+	return &tunnelWatcher{g: g, history: newSAHistory(g.cfg.StrongSwan.Connections)}
 }
 
-func field(m *vici.Message, key string) string {
-	s, _ := m.Get(key).(string)
-	return s
-}
-
-// watchStrongSwan terminates refused SAs until the connection to charon fails. It checks each new or rekeyed SA, and
-// checks all SAs whenever a status changes on the ledger.
-func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
-	session, err := vici.NewSession(vici.WithSocketPath(g.cfg.Path(g.cfg.StrongSwan.Socket)))
+// watch terminates refused SAs until the connection to charon fails. It checks each new or rekeyed SA, and checks all
+// SAs whenever a status changes on the ledger.
+func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	charon, err := dialVICI(ctx, w.g.cfg.Path(w.g.cfg.StrongSwan.Socket), w.history.apply)
 	if err != nil {
-		return fmt.Errorf("connecting to charon: %w", err)
+		return err
 	}
-	defer session.Close()
-	defer context.AfterFunc(ctx, func() { _ = session.Close() })() // Subscribe takes no context.
-	// The next sweep makes up for events that do not fit.
-	events := make(chan vici.Event, 1024)
-	session.NotifyEvents(events)
-	if err := session.Subscribe("ike-updown", "ike-rekey"); err != nil {
-		return fmt.Errorf("subscribing to charon's events: %w", err)
+	w.charon = charon
+	if err := w.flush(ctx); err != nil {
+		return err
 	}
-	history := saHistory{}
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
-	for due, swept := true, uint64(0); ; {
-		changed := g.view.Changed()
-		if last := g.lastChange(); due || last != swept {
-			if err := g.sweep(ctx, session, history, last != swept); err != nil {
+	// The list must precede any termination. If charon has restarted, the ids in the history belong to other peers now.
+	if err := w.list(ctx); err != nil {
+		return err
+	}
+	sweeps, lists := time.Tick(sweepInterval), time.Tick(listInterval)
+	atOnce := make(chan struct{})
+	close(atOnce)
+	for {
+		wake := w.g.view.Changed()
+		if _, lastChange := w.g.position(); lastChange != w.lastChange {
+			if err := w.flush(ctx); err != nil {
 				return err
 			}
-			due, swept = false, last
-			working()
+		}
+		if err := w.enforce(ctx); err != nil {
+			return err
+		}
+		working()
+		if len(w.history.unchecked) > 0 { // Events have arrived during a termination.
+			wake = atOnce
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-changed:
-		case <-ticker.C:
-			due = true
-		case event, ok := <-events:
-			if !ok {
+		case <-wake:
+		case <-sweeps:
+			err = w.sweep(ctx)
+		case <-lists:
+			err = w.list(ctx)
+		case event, open := <-charon.events:
+			if !open {
 				return errors.New("charon closed the connection")
 			}
-			received := g.Now().Add(-time.Since(event.Timestamp)) // The event may have waited for a sweep.
-			sas := history.read(event.Message, g.cfg.StrongSwan.Connections, received)
-			if event.Name == "ike-updown" && event.Message.Get("up") != "yes" {
-				for _, sa := range sas {
-					delete(history, sa.id)
-				}
-			} else if err := g.enforce(ctx, session, history, sas); err != nil {
-				return err
-			}
+			charon.deliver(event)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }
 
-// sweep checks all SAs. With flush, it first drops charon's cached OCSP responses and CRLs, which would let a peer back
-// in.
-func (g *Gateway) sweep(ctx context.Context, session *vici.Session, history saHistory, flush bool) error {
-	ctx, cancel := context.WithTimeout(ctx, viciTimeout)
-	defer cancel()
-	if flush {
-		if _, err := session.Call(ctx, "flush-certs", nil); err != nil {
-			return fmt.Errorf("flushing charon's cache: %w", err)
-		}
-	}
-	// Without noblock, one SA that waits for an OCSP response would delay all the others.
-	request, err := vici.MarshalMessage(map[string]string{"noblock": "yes"})
-	if err != nil {
+// flush drops charon's cached OCSP responses and CRLs, which would let a revoked peer back in or keep a resumed one
+// out. All SAs are then due for a check.
+func (w *tunnelWatcher) flush(ctx context.Context) error {
+	size, lastChange := w.g.position()
+	now := w.g.Now()
+	if _, err := w.charon.call(ctx, "flush-certs", nil); err != nil {
 		return err
 	}
-	for m, err := range session.CallStreaming(ctx, "list-sas", "list-sa", request) {
-		if err != nil {
-			return fmt.Errorf("listing the IKE SAs: %w", err)
-		}
-		history.read(m, g.cfg.StrongSwan.Connections, g.Now())
+	// A handshake in progress may have used the cache, so its event must arrive before the history has this flush.
+	// charon answers this request once it has waited for each busy SA. No connection has this name.
+	if _, err := w.charon.call(ctx, "list-sas", map[string]string{"ike": "{}"}); err != nil {
+		return err
 	}
-	history.forget(g.Now())
-	var sas []ikeSA
-	for _, sa := range history { // It also has the SAs that are busy, which the list leaves out.
-		sas = append(sas, sa.ikeSA)
-	}
-	return g.enforce(ctx, session, history, sas)
-}
-
-// enforce terminates those of the SAs that are refused.
-func (g *Gateway) enforce(ctx context.Context, session *vici.Session, history saHistory, sas []ikeSA) error {
-	ctx, cancel := context.WithTimeout(ctx, viciTimeout)
-	defer cancel()
-	for _, sa := range sas {
-		refusal, err := g.checkSA(sa)
-		if err != nil {
-			return err
-		}
-		if refusal == nil {
-			continue
-		}
-		// With force and a negative timeout, charon drops the SA at once and does not wait for the peer to agree.
-		request, err := vici.MarshalMessage(map[string]string{"ike-id": sa.id, "force": "yes", "timeout": "-1"})
-		if err != nil {
-			return err
-		}
-		// An error with an answer means that the SA has ended by itself.
-		answer, err := session.Call(ctx, "terminate", request)
-		if answer == nil {
-			return fmt.Errorf("terminating IKE SA %s: %w", sa.id, err)
-		}
-		if delete(history, sa.id); err == nil {
-			g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
-				"identity", sa.identity)
-		}
+	w.changed = w.g.changedDIDs(w.history.flushed.size, len(w.history.sas))
+	w.history.flushed = flush{size: size, time: now}
+	w.history.uncheckAll()
+	if lastChange != w.lastChange {
+		w.lastChange = lastChange
+		// A revocation has the ledger's time, which may be ahead of this machine's.
+		ahead := max(w.g.view.AsOf().Sub(now), 0)
+		w.settled = now.Add(ahead + revocationLag)
 	}
 	return nil
 }
 
-func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
+// sweep makes all SAs due for a check, because the time and the rules change without a log entry. It always sends a
+// command, so that the gateway notices a charon that has stopped answering.
+func (w *tunnelWatcher) sweep(ctx context.Context) error {
+	if w.history.flushed.time.Before(w.settled) {
+		return w.flush(ctx)
+	}
+	w.history.uncheckAll()
+	_, err := w.charon.call(ctx, "version", nil)
+	return err
+}
+
+// list brings the history up to date with all of charon's SAs. It does not pass "noblock", with which a peer could stay
+// off the list by keeping its SA busy.
+func (w *tunnelWatcher) list(ctx context.Context) error {
+	return w.history.relist(func() error {
+		_, err := w.charon.call(ctx, "list-sas", nil)
+		return err
+	})
+}
+
+// enforce checks the SAs that are due, and terminates the refused ones.
+func (w *tunnelWatcher) enforce(ctx context.Context) error {
+	for _, key := range w.history.due(w.changed) {
+		sa, exists := w.history.sas[key]
+		if !exists { // It has ended or been rekeyed during a termination.
+			continue
+		}
+		delete(w.history.unchecked, key)
+		refusal, err := w.g.checkSA(&sa, w.history.flushed)
+		if err != nil {
+			return err
+		}
+		if refusal == nil {
+			w.history.sas[key] = sa
+			continue
+		}
+		// With force and a negative timeout, charon drops the SA at once and does not wait for the peer to agree.
+		request := map[string]string{"ike-id": key.id, "force": "yes", "timeout": "-1"}
+		answer, err := w.charon.call(ctx, "terminate", request)
+		if answer == nil {
+			return err
+		}
+		w.history.remove(key)
+		if err != nil { // The SA has ended by itself, or an event has named its successor.
+			continue
+		}
+		w.g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
+			"identity", sa.identity)
+	}
+	return nil
+}
+
+// checkSA returns why an SA must end, or nil, and sets sa.did. last is the last flush of charon's cache.
+func (g *Gateway) checkSA(sa *ikeSA, last flush) (refusal *reason.Error, err error) {
 	now := g.Now()
 	if err := g.view.Fresh(now); err != nil {
 		if g.view.AsOf().IsZero() || now.Sub(g.started) < catchUpTime {
@@ -259,19 +220,47 @@ func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
 		issuers = []string{g.cfg.Operator}
 	}
 	err = g.view.Read(func(s *mirror.State) error {
-		certs, err := certificatesNamed(s, sa.identity, sa.established)
+		certs, err := certificatesNamed(s, sa.identity, sa.after.time)
 		// Any organisation can publish a certificate with the same subject, so only the trusted issuers count.
 		certs = slices.DeleteFunc(certs, func(c *mirror.Certificate) bool {
 			return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor))
 		})
-		refusal = g.rules.Load().decideSA(sa, certs, now)
+		if len(certs) > 0 {
+			sa.did = certs[0].DID
+		}
+		refusal = g.rules.Load().decideSA(*sa, certs, last, now)
 		return err
 	})
 	return refusal, err
 }
 
-// lastChange returns the log index of the newest entry that changed a certificate or its device.
-func (g *Gateway) lastChange() (index uint64) {
-	_ = g.view.Read(func(s *mirror.State) error { index = s.LastChange; return nil }) // It fails only after Stop.
-	return index
+// changedDIDs returns the DIDs of at most limit certificates that have changed since the view had a size. The result
+// only decides which SAs the gateway checks first, so it may be incomplete. A check of 1,000 SAs takes tens of
+// milliseconds.
+func (g *Gateway) changedDIDs(size uint64, limit int) map[string]bool {
+	dids := map[string]bool{}
+	_ = g.view.Read(func(s *mirror.State) error { // The checks report a view that cannot be read.
+		if s.LastBulkRevocation() >= size {
+			return nil // Changes could read millions of certificates.
+		}
+		for c, err := range s.Changes(size) {
+			if err != nil || limit == 0 {
+				return err
+			}
+			dids[c.DID] = true
+			limit--
+		}
+		return nil
+	})
+	return dids
+}
+
+// position returns the size of the view, and the log index of the newest entry that changed a certificate or its
+// device.
+func (g *Gateway) position() (size, lastChange uint64) {
+	_ = g.view.Read(func(s *mirror.State) error { // It fails only after Stop.
+		size, lastChange = s.Size, s.LastChange
+		return nil
+	})
+	return size, lastChange
 }

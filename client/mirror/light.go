@@ -51,7 +51,7 @@ type LightConfig struct {
 // A Light answers like a [Mirror] without reading the log. It keeps a status snapshot current, and fetches the verified
 // records of a certificate and its device when it first meets them. It is safe for concurrent use.
 //
-// Its certificates have no Since, Reason or CA. The Holder of an identity certificate is empty unless the device has an
+// Its certificates have no Since, Reason, Cause or CA. An identity certificate has no Holder unless the device has an
 // activation, because nothing else proves that the device was not transferred again.
 type Light struct {
 	cfg     LightConfig

@@ -43,6 +43,7 @@ type Certificate struct {
 	Status ledger.Status
 	Since  time.Time // when it was suspended or revoked; zero while it is good
 	Reason uint64    // why, as a CRLReason of RFC 5280 section 5.3.1
+	Cause  uint64    // log index of the entry that suspended or revoked it
 
 	// Operator is the short name of the operator that issued it, or empty if it is not an operator certificate.
 	Operator string
@@ -68,8 +69,6 @@ type Certificate struct {
 	Foreign bool
 	// Activation is the status of the holder's activation of the device, or ledger.NoStatus if there is none.
 	Activation ledger.Status
-
-	cause uint64 // log index of the entry that suspended or revoked it
 }
 
 // A State is the mirror after one block. It does not change, and it is safe for concurrent use.
@@ -199,7 +198,8 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 		return nil, err
 	}
 	if c.Status = st.Status; st.Status != ledger.Good && st.Since != 0 {
-		c.Since, c.Reason, c.cause = st.Since.Time(), st.Reason, st.Cause
+		c.Since, c.Reason = st.Since.Time(), st.Reason
+		c.Cause = st.Cause
 	}
 	if c.Serial == "" {
 		c.Serial = r.Instance
@@ -368,7 +368,7 @@ func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 			if err == nil {
 				c, err = s.readAt(r.Key[1:])
 			}
-			if (err != nil || c != nil && c.Status == ledger.Revoked && c.cause >= from) &&
+			if (err != nil || c != nil && c.Status == ledger.Revoked && c.Cause >= from) &&
 				(!yield(c, err) || err != nil) {
 				return
 			}

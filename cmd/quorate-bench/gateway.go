@@ -35,7 +35,7 @@ func newBenchGateway() *cobra.Command {
 	b := &gatewayBench{}
 	b.generated, b.filled = b.keepIdentity, b.keepRequests
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
-		Use:   "gateway [--members 4] [--preload 20000] [--connections 10000] [--samples 100] [--json]",
+		Use:   "gateway [--members 4] [--preload 20000] [--connections 10000] [--tunnels 1000] [--samples 100] [--json]",
 		Short: "How fast a gateway answers, and how soon it enforces a revocation",
 		Long: `Run a consortium, the operators' services and a gateway in a temporary directory. The gateway is a
 process of its own.
@@ -47,7 +47,8 @@ process of its own.
   memory      the gateway's peak resident memory, including the first reading of the log
 
 During the revocations, other devices hold --connections connections through the TLS proxy, and none of them may be
-closed. Each takes two file descriptors, so the benchmark opens fewer if "ulimit -Hn" is too low.
+closed. Each takes two file descriptors, so the benchmark opens fewer if "ulimit -Hn" is too low. Likewise,
+--tunnels other devices each hold an IKE SA, which has no CHILD SA.
 
 The tunnel needs root and strongSwan (see .ci/peers), and is left out without them. To check the memory limit, pass
 --preload 1000000 --members 1, which takes several minutes.`,
@@ -56,6 +57,7 @@ The tunnel needs root and strongSwan (see .ci/peers), and is left out without th
 	cmd.members(&b.members)
 	cmd.count(&b.preload, "preload", 20_000, 1, 20_000_000, "certificates on the ledger before the gateway starts")
 	cmd.count(&b.connections, "connections", 10_000, 0, 1_000_000, "open connections of devices that are not revoked")
+	cmd.count(&b.tunnels, "tunnels", 1000, 0, 5000, "open IKE SAs of devices that are not revoked")
 	cmd.count(&b.samples, "samples", 100, 1, 1000, "devices to revoke")
 	cmd.count(&b.turns, "turns", 7, 1, 1000, "turns of the rate, one second each")
 	cmd.AddCommand(childCommand("process", 2, gatewayChild))
@@ -113,6 +115,7 @@ type gatewayFigures struct {
 	Preloaded   int `json:"preloaded"`
 	Samples     int `json:"samples"`
 	Connections int `json:"open_connections"`
+	Tunnels     int `json:"open_tunnels"`
 
 	ForwardAuthPerSecond float64 `json:"forward_auth_per_second"`
 	BarePerSecond        float64 `json:"bare_per_second"`
@@ -129,7 +132,7 @@ type gatewayFigures struct {
 
 func (r *gatewayFigures) table(w table) {
 	w.row("members, cores, preloaded, revocations", "%d, %d, %d, %d", r.Members, r.Cores, r.Preloaded, r.Samples)
-	w.row("open connections", "%d", r.Connections)
+	w.row("open connections, tunnels", "%d, %d", r.Connections, r.Tunnels)
 	fmt.Fprintf(w, "forward auth\t%.0f/s\nbare HTTP handler\t%.0f/s\nratio\t%.2f\n",
 		r.ForwardAuthPerSecond, r.BarePerSecond, r.Ratio)
 	row := func(what string, d *distribution) {
@@ -147,7 +150,7 @@ func (r *gatewayFigures) table(w table) {
 
 type gatewayBench struct {
 	revokeBench
-	turns, connections int
+	turns, connections, tunnels int
 
 	identitiesMu sync.Mutex
 	identities   []tls.Certificate // of preloaded devices
@@ -156,6 +159,7 @@ type gatewayBench struct {
 	requests          [][]byte // of forward auth, for preloaded certificates
 	operator          *operators.Operator
 	lab               *ipseclab.Lab // nil if the machine cannot run one
+	peers             []string      // the connections of the devices that keep their tunnels
 	auth, bare, proxy string        // addresses in the gateway's process
 }
 
@@ -179,6 +183,7 @@ func (b *gatewayBench) run() (_ figures, err error) {
 	b.operator = services[0]
 	if missing := ipseclab.Available(); missing != nil {
 		b.logf("tunnels are not measured: %v", missing)
+		b.tunnels = 0
 	} else if b.lab, err = ipseclab.Start(b.dir); err != nil {
 		return nil, err
 	} else {
@@ -195,6 +200,7 @@ func (b *gatewayBench) run() (_ figures, err error) {
 		Preloaded:   b.preload,
 		Samples:     b.samples,
 		Connections: b.connections,
+		Tunnels:     b.tunnels,
 	}
 	return r, b.measure(r, cells)
 }
@@ -219,6 +225,9 @@ func (b *gatewayBench) measure(r *gatewayFigures, cells []cell) error {
 	}
 	bystanders, err := b.connectBystanders()
 	if err != nil {
+		return err
+	}
+	if err := b.openTunnels(); err != nil {
 		return err
 	}
 	err = b.revokeCells(r, cells)

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -53,12 +54,13 @@ type cell struct {
 	revocation []byte          // a transaction that revokes its identity
 }
 
-// enrolCells publishes a device for each sample, transfers it to the operator and issues its operator certificate.
+// enrolCells publishes a device for each sample and each open tunnel, transfers it to the operator and issues its
+// operator certificate. It returns the samples.
 func (b *gatewayBench) enrolCells() (cells []cell, err error) {
 	if err := b.readKeys(); err != nil {
 		return nil, err
 	}
-	ders, indexes, err := b.publish(b.samples)
+	ders, indexes, err := b.publish(b.samples + b.tunnels)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +77,12 @@ func (b *gatewayBench) enrolCells() (cells []cell, err error) {
 		}
 		if c.cert, err = b.issue(enroll.Request{Client: client}, "cell", c.name); err != nil {
 			return nil, err
+		}
+		if i >= b.samples {
+			connection, text := ipseclab.Peer(i, c.name+".pem", "%any")
+			b.peers = append(b.peers, connection)
+			config += text
+			continue
 		}
 		if c.revocation, err = b.revocation(der, indexes[i]); err != nil {
 			return nil, err
@@ -121,6 +129,29 @@ func (b *gatewayBench) configure(h *ipseclab.Host, config string) error {
 		_, err = h.Run("swanctl", "--load-all")
 	}
 	return err
+}
+
+// openTunnels connects the devices that are not revoked to the security gateway.
+func (b *gatewayBench) openTunnels() error {
+	b.logf("opening %d tunnels", len(b.peers))
+	for _, connection := range b.peers {
+		if err := b.lab.Cell.Initiate(b.ctx, connection); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTunnels fails unless the security gateway has exactly one tunnel for each device that is not revoked.
+func (b *gatewayBench) checkTunnels() error {
+	list, err := b.lab.Gateway.Run("swanctl", "--list-sas", "--raw")
+	if err != nil {
+		return err
+	}
+	if n := strings.Count(list, "state=ESTABLISHED"); n != b.tunnels {
+		return fmt.Errorf("%d tunnels are left after the revocations, but %d devices are good", n, b.tunnels)
+	}
+	return nil
 }
 
 // revokeCells revokes the cells one after another. It does not wait for the CRLs in between.
@@ -177,10 +208,11 @@ func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
 		reloaded = append(reloaded, at.Sub(begins[i]))
 	}
 	r.Refused, r.ConnectionClosed, r.CRLReloaded = distribute(refused), distribute(disconnected), distribute(reloaded)
-	if b.lab != nil {
-		r.TunnelClosed = new(distribute(closed))
+	if b.lab == nil {
+		return nil
 	}
-	return nil
+	r.TunnelClosed = new(distribute(closed))
+	return b.checkTunnels()
 }
 
 // revokeCell connects a cell and revokes it. It returns when it submitted the revocation, when forward auth first

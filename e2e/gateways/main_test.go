@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/ipseclab"
 )
 
 func TestMain(m *testing.M) {
@@ -90,6 +91,10 @@ type site struct {
 
 	received    *requestLog // of the application
 	killGateway func()      // ends the last "quorate gateway"
+
+	lab *ipseclab.Lab // nil unless the site is a security gateway
+	// These are the processes that background, gateway and up have started last.
+	lastProcess, gatewayProcess, consortiumProcess *os.Process
 }
 
 // A requestLog holds the headers of requests.
@@ -134,6 +139,7 @@ func newSite(t *testing.T, peers ...string) *site {
 // up starts the consortium, and points the recipes at it.
 func (s *site) up(flags ...string) {
 	s.quorate(append([]string{"up", "--dir", "q", "--listen", "127.0.0.1:0"}, flags...)...)
+	s.consortiumProcess = s.lastProcess
 	s.useNode(0)
 	s.replacements = append(s.replacements, "http://pki.op-one.example", s.run(`echo ${OP_ONE_HTTP-}`))
 }
@@ -179,6 +185,7 @@ func (s *site) replacePort(port string) string {
 func (s *site) gateway(recipe string) {
 	s.install(recipe+"/gateway.json", "etc/quorate/gateway.json")
 	s.killGateway = s.quorate("gateway", "--config", "etc/quorate/gateway.json")
+	s.gatewayProcess = s.lastProcess
 }
 
 // application runs the server behind a proxy. It answers with the identity headers that it receives. At /stream
@@ -216,6 +223,7 @@ func (s *site) background(args ...string) (stdout io.Reader, kill func()) {
 	out, err := cmd.StdoutPipe()
 	testkit.Check(s.t, err)
 	testkit.Check(s.t, cmd.Start())
+	s.lastProcess = cmd.Process
 	kill = sync.OnceFunc(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // It may have ended already.
 		_ = cmd.Wait()

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,9 +28,10 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	t.Cleanup(func() {
 		lab.Close()
 		if log, _ := os.ReadFile(filepath.Join(lab.Gateway.Dir, "charon.log")); t.Failed() {
-			t.Logf("the security gateway's log:\n%s", log)
+			t.Logf("the security gateway's log ends with:\n%s", log[max(0, len(log)-8000):])
 		}
 	})
+	s.lab = lab
 	s.enter, s.replacements = lab.Gateway.Enter(), []string{"/run/charon.vici", lab.Gateway.Socket}
 	s.write("hosts", "127.0.0.1 localhost\n"+ipseclab.CoreAddress+" laptop.op-one.example\n") // for a challenge
 	s.enter = append(s.enter, "unshare", "--mount", "sh", "-c", `mount --bind hosts /etc/hosts && exec "$@"`, "sh")
@@ -94,6 +96,55 @@ func TestCellRenews(t *testing.T) {
 	tunnel(id)
 }
 
+// TestCellComesBack has the security gateway refuse a good cell for each cause in turn, and then ends the cause. Only
+// the recipe's files act on the cell. A loop stands in for the recipe's timer, which TestSystemd runs.
+func TestCellComesBack(t *testing.T) {
+	s, onCell := newIPsecSite(t)
+	s.install("strongswan/cell-reconnect.service", "cell-reconnect.service")
+	s.run(`sed -n 's/^ExecStart=//p' cell-reconnect.service > reconnect
+		cp GOOD/op.pem cell/x509/cell.pem; cp GOOD/op.key cell/private/cell.key; ` + onCell + ` swanctl --load-all`)
+	s.background("bash", "-c", `while sleep 2; do `+onCell+` sh reconnect; done >& /dev/null`)
+	traffic := onCell + ` curl -sS -m 0.5 http://` + ipseclab.CoreAddress + `:8080/`
+	s.eventually(traffic, `^through the tunnel ok$`)
+
+	script := func(text string) func() { return func() { s.run(text) } }
+	// The cell must authenticate again to meet a change at the security gateway.
+	const reload = `swanctl --load-all --clear; swanctl --terminate --ike cells --force`
+	spoil := func(edit string) func() { return script(`sed -i.good '` + edit + `' segw/swanctl.conf; ` + reload) }
+	repair := script(`mv segw/swanctl.conf.good segw/swanctl.conf; swanctl --load-all`)
+	for _, cause := range []struct {
+		name       string
+		begin, end func()
+		refusal    string // in the cell's log
+	}{
+		{"the cell is suspended", script(`quorate cert suspend $VENDOR GOOD/cert.pem`),
+			script(`quorate cert resume $VENDOR GOOD/cert.pem`), "AUTHENTICATION_FAILED"},
+		{"the rules refuse the cell", script(`sed -i.good s/small-cell/operator/ etc/quorate/gateway.json`),
+			script(`mv etc/quorate/gateway.json{.good,}`), "received DELETE"},
+		{"the connection is not loaded", spoil(`s/version = 2/version = 1/`), repair, "NO_PROPOSAL_CHOSEN"},
+		{"there is no address for the cell", spoil(`/pools = cells/d`), repair, "INTERNAL_ADDRESS_FAILURE"},
+		{"the core network is not offered", spoil(`s/10.1.0.0/10.9.0.0/`), repair, "TS_UNACCEPTABLE"},
+		{"charon is back before the CA", func() {
+			testkit.Check(t, s.consortiumProcess.Signal(syscall.SIGTERM))
+			testkit.Must(s.consortiumProcess.Wait())
+			s.write("q/env", "") // The consortium has removed it, but every script reads it.
+			testkit.Check(t, s.lab.Gateway.RestartCharon())
+			s.run(`swanctl --load-all`)
+		}, func() { s.up() }, "AUTHENTICATION_FAILED"},
+	} {
+		t.Log(cause.name)
+		s.run(`: > cell/charon.log`)
+		cause.begin()
+		s.eventually(`cat cell/charon.log`, cause.refusal)
+		cause.end()
+		s.eventually(traffic, `^through the tunnel ok$`)
+	}
+
+	// The unit leaves a working tunnel alone, and does not add a second one.
+	s.eventually(onCell+` swanctl --list-sas`, `established \d\ds ago`)
+	s.expect(onCell+` swanctl --list-sas | grep -c INSTALLED`, `^1 ok$`)
+}
+
 // TestStrongSwan takes small cells from the factory to an IPsec tunnel with the operator's security gateway, and then
 // withdraws them.
 func TestStrongSwan(t *testing.T) {
@@ -129,8 +180,6 @@ func TestStrongSwan(t *testing.T) {
 	connects(byName + c.as("SUSPENDED"))
 	s.run(`quorate cert suspend $VENDOR SUSPENDED/cert.pem`)
 	isCutOff(c.as("SUSPENDED"))
-	s.run(`quorate cert resume $VENDOR SUSPENDED/cert.pem`)
-	s.eventually(c.as("SUSPENDED"), c.admitted)
 
 	// A good cell keeps its tunnel over several checks of all SAs, and when another one is revoked.
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")

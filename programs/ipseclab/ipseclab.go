@@ -130,8 +130,10 @@ func (h *Host) Run(args ...string) (string, error) {
 
 // settings is strongswan.conf, with the directory and the socket as arguments. kernel-libipsec does ESP in user space.
 // As in Debian's default order, x509 precedes openssl, whose parser does not read certificate policies.
+// With a retransmit_base of 1, charon gives up on a silent peer after 24 seconds instead of 165.
 const settings = `charon-systemd {
 	load = random nonce x509 revocation constraints pubkey pkcs1 pkcs8 pem openssl kdf hmac curl kernel-libipsec kernel-netlink socket-default vici
+	retransmit_base = 1
 	plugins {
 		vici {
 			socket = unix://%[2]s
@@ -152,6 +154,15 @@ swanctl {
 	socket = unix://%[2]s
 }
 `
+
+// RestartCharon kills charon, and starts it again without any configuration.
+func (h *Host) RestartCharon() error {
+	if err := h.charon.Process.Kill(); err != nil {
+		return err
+	}
+	_ = h.charon.Wait() // The error only reports the signal.
+	return h.startCharon()
+}
 
 func (h *Host) startCharon() error {
 	h.Socket = filepath.Join(h.Dir, "charon.vici")

@@ -1,0 +1,148 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strongswan/govici/vici"
+
+	"github.com/quorate-pki/quorate/client/mirror"
+)
+
+// revocationLag is how long after a revocation charon may still fetch an OCSP response or a CRL that lacks it.
+const revocationLag = 15 * time.Second
+
+// A flush is a moment at which the gateway emptied charon's cache of OCSP responses and CRLs. A peer that authenticates
+// afterwards is checked against newer ones. The zero value comes before every revocation.
+type flush struct {
+	size uint64 // of the gateway's view
+	time time.Time
+}
+
+// An awareness says whether charon refuses a certificate that is suspended or revoked.
+type awareness int
+
+const (
+	unaware    awareness = iota // Its cache may be older than the revocation.
+	maybeAware                  // It has had to ask again, but the answer may have lagged behind the ledger.
+	aware
+)
+
+// awareness returns what charon knows after the flush about a certificate that is suspended or revoked.
+func (f flush) awareness(c *mirror.Certificate) awareness {
+	switch {
+	case f.size <= c.Cause:
+		return unaware
+	case f.time.Before(c.Since.Add(revocationLag)):
+		return maybeAware
+	}
+	return aware
+}
+
+// An ikeSA is an authenticated IKE SA.
+type ikeSA struct {
+	key        saKey
+	connection string
+	identity   string // the peer's IKE identity
+	// after is the last flush before the peer authenticated. It is zero if the gateway has not seen that happen.
+	after flush
+	// did is that of a certificate with this identity, once the gateway has checked the SA.
+	did string
+}
+
+// An saKey identifies an SA. The id alone does not, because charon counts from 1 again when it restarts.
+type saKey struct{ id, initiatorSPI, responderSPI string }
+
+// An saHistory follows charon's SAs through its events.
+//
+// A peer can rekey its SA at any time without showing a certificate, and charon then reports a new SA with a new age.
+// So only the events tell when a peer has authenticated.
+type saHistory struct {
+	connections []string // the names of those that the gateway watches
+	flushed     flush    // the last one
+
+	sas       map[saKey]ikeSA
+	unchecked map[saKey]bool // the SAs that charon has reported since the gateway last checked them
+}
+
+func newSAHistory(connections []string) *saHistory {
+	return &saHistory{connections: connections, sas: map[saKey]ikeSA{}, unchecked: map[saKey]bool{}}
+}
+
+// apply records an ike-updown, ike-rekey or list-sa event.
+func (h *saHistory) apply(event vici.Event) {
+	for _, connection := range h.connections {
+		section, ok := event.Message.Get(connection).(*vici.Message)
+		if !ok {
+			continue
+		}
+		switch {
+		case event.Name == "list-sa":
+			if slices.Contains([]string{"ESTABLISHED", "REKEYING", "DELETING"}, field(section, "state")) {
+				h.add(connection, section, h.sas[keyOf(section)].after)
+			}
+		case event.Name == "ike-rekey":
+			old, hasOld := section.Get("old").(*vici.Message)
+			successor, hasNew := section.Get("new").(*vici.Message)
+			if hasOld && hasNew {
+				h.add(connection, successor, h.sas[keyOf(old)].after)
+				h.remove(keyOf(old))
+			}
+		case field(event.Message, "up") == "yes":
+			h.add(connection, section, h.flushed)
+		default:
+			h.remove(keyOf(section))
+		}
+	}
+}
+
+func (h *saHistory) add(connection string, section *vici.Message, after flush) {
+	key := keyOf(section)
+	h.sas[key] = ikeSA{key: key, connection: connection, identity: field(section, "remote-id"), after: after}
+	h.unchecked[key] = true
+}
+
+func (h *saHistory) remove(key saKey) {
+	delete(h.sas, key)
+	delete(h.unchecked, key)
+}
+
+// relist calls list, which must apply an event for each SA that exists. It then forgets all other SAs.
+func (h *saHistory) relist(list func() error) error {
+	clear(h.unchecked)
+	if err := list(); err != nil {
+		return err
+	}
+	maps.DeleteFunc(h.sas, func(key saKey, _ ikeSA) bool { return !h.unchecked[key] })
+	return nil
+}
+
+// uncheckAll makes the gateway check every SA again.
+func (h *saHistory) uncheckAll() {
+	for key := range h.sas {
+		h.unchecked[key] = true
+	}
+}
+
+// due returns the unchecked SAs, beginning with those whose DID is urgent.
+func (h *saHistory) due(urgent map[string]bool) []saKey {
+	var first, rest []saKey
+	for key := range h.unchecked {
+		if urgent[h.sas[key].did] {
+			first = append(first, key)
+		} else {
+			rest = append(rest, key)
+		}
+	}
+	return append(first, rest...)
+}
+
+func keyOf(section *vici.Message) saKey {
+	return saKey{field(section, "uniqueid"), field(section, "initiator-spi"), field(section, "responder-spi")}
+}
+
+func field(m *vici.Message, key string) string {
+	s, _ := m.Get(key).(string)
+	return s
+}
