@@ -14,6 +14,9 @@ import (
 // later attempt may succeed.
 var ErrUnavailable = errors.New("the key is unavailable")
 
+// ErrPINRefused means that a PKCS#11 token has refused a PIN. A token locks itself after a few such attempts.
+var ErrPINRefused = errors.New("the token has refused this PIN")
+
 // unavailable keeps only the text of its cause, so that a missing socket is not taken for a key that does not exist.
 func unavailable(cause error) error { return fmt.Errorf("%w: %v", ErrUnavailable, cause) }
 

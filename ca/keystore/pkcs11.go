@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"sync"
+	"time"
 
 	"github.com/eclipse-keypont/pkcs11-go/cryptoki"
 	"go.step.sm/crypto/kms/apiv1"
@@ -48,7 +49,7 @@ func (t *token) connect(name string) error {
 	}
 	pin := u.Pin()
 	if t.refusedPIN != nil && *t.refusedPIN == pin {
-		return errors.New("the token has refused this PIN, which is not tried again")
+		return fmt.Errorf("%w, which is not tried again", ErrPINRefused)
 	}
 	if pin == "" && u.Has("pin-source") {
 		return errors.New("the file in pin-source is empty or cannot be read")
@@ -63,7 +64,7 @@ func (t *token) connect(name string) error {
 		return nil
 	case code == cryptoki.CKR_PIN_INCORRECT || code == cryptoki.CKR_PIN_LEN_RANGE || code == cryptoki.CKR_PIN_INVALID:
 		t.refusedPIN = &pin
-		return err
+		return fmt.Errorf("%w: %w", ErrPINRefused, err)
 	}
 	return unavailable(err)
 }
@@ -132,9 +133,23 @@ func (k *tokenKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts)
 	return nil, unavailable(err)
 }
 
+// openTimeout limits the time to load a module, log in and find a key.
+const openTimeout = 20 * time.Second
+
 func openPKCS11(name string) (crypto.Signer, error) {
 	t := tokenFor(name)
-	key, err := t.signer(name)
+	var key crypto.Signer
+	var err error
+	done := make(chan struct{})
+	go func() { // A call into a module cannot be cancelled.
+		defer close(done)
+		key, err = t.signer(name)
+	}()
+	select {
+	case <-done:
+	case <-time.After(openTimeout):
+		return nil, fmt.Errorf("%w: the module has not answered within %s", ErrUnavailable, openTimeout)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -54,6 +54,8 @@ func TestSystemd(t *testing.T) {
 			run(t, "cp", deb, filepath.Join(dir, "quorate.deb"))
 			run(t, "cp", "e2e/packaging/testdata/common.sh", "e2e/packaging/testdata/container.sh", dir)
 			run(t, "cp", "e2e/packaging/testdata/"+script+".sh", filepath.Join(dir, "test.sh"))
+			const reconnect = "docs/guides/gateway/strongswan/cell-reconnect"
+			run(t, "cp", reconnect+".service", reconnect+".timer", dir)
 			run(t, "chmod", "-R", "a+rX", dir)
 			boot(t, dir)
 		})

@@ -44,6 +44,9 @@ func TestUnits(t *testing.T) {
 			if !strings.Contains(text, "\nStartLimitIntervalSec=0\n") {
 				t.Error("without StartLimitIntervalSec=0, systemd stops restarting a daemon whose disk is full")
 			}
+			if !strings.Contains(text, "\nRestartPreventExitStatus=2\n") {
+				t.Error("without RestartPreventExitStatus=2, systemd repeats a wrong PIN until the token locks")
+			}
 			if strings.Contains(text, "\nProcSubset=") {
 				t.Error("with ProcSubset, Go cannot read the limit of the listen backlog, and uses 128")
 			}

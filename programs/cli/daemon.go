@@ -2,9 +2,14 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +26,9 @@ type daemonConfig interface {
 
 // RunDaemon makes cmd run a daemon, and adds the flags --config, --check and --probe. It passes the configuration
 // that read returns to run.
+//
+// The daemon survives SIGHUP, which many hooks send after they have renewed a certificate or rotated a log. It exits
+// with [ExitUsage] only if a restart would not help.
 func RunDaemon[Config daemonConfig](
 	cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error,
 ) {
@@ -32,6 +40,14 @@ func RunDaemon[Config daemonConfig](
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := Needs(map[string]string{"config": *file}); err != nil {
 			return err
+		}
+		hangups := make(chan os.Signal, 1)
+		if !*probe && !*checkOnly {
+			AbortOnPanic()
+			// With signal.Ignore, the hooks and reload commands of a daemon would ignore the signal too.
+			signal.Notify(hangups, syscall.SIGHUP)
+			defer close(hangups)
+			defer signal.Stop(hangups)
 		}
 		cfg, err := read(*file)
 		if err != nil {
@@ -47,7 +63,11 @@ func RunDaemon[Config daemonConfig](
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid\n", *file)
 			return nil
 		}
+		go logHangups(hangups, cfg.Logger(cmd.ErrOrStderr()))
 		err = run(cmd, cfg)
+		if errors.Is(err, fs.ErrPermission) {
+			err = input.Usage(err) // A restart would not help.
+		}
 		code, text := exitStatus(err, cmd.Context().Err() != nil)
 		if text == "" || !cfg.LogsJSON() {
 			return err
@@ -55,5 +75,12 @@ func RunDaemon[Config daemonConfig](
 		// A log collector would drop a last line that is not JSON.
 		cfg.Logger(cmd.ErrOrStderr()).Error("exiting", "error", text, "exit_code", code)
 		return Exit(code)
+	}
+}
+
+// logHangups tells the sender of each SIGHUP that it has reloaded nothing.
+func logHangups(hangups <-chan os.Signal, log *slog.Logger) {
+	for range hangups {
+		log.Warn("ignoring SIGHUP; a renewed TLS certificate needs no signal, and most settings need a restart")
 	}
 }

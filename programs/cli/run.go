@@ -179,6 +179,9 @@ func ExitCode(err error) (code int, quiet bool) {
 	if v, ok := errors.AsType[Exit](err); ok {
 		return int(v), true
 	}
+	if errors.Is(err, keystore.ErrPINRefused) {
+		return ExitUsage, false // A service manager that tried again would lock the token.
+	}
 	if errors.Is(err, keystore.ErrUnavailable) {
 		return ExitNo, false // The module may return, so a service manager must try again.
 	}

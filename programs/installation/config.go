@@ -153,7 +153,8 @@ type Config struct {
 	// Now is the clock of the node, the service and [Config.CheckFiles]. The default is [member.Clock].
 	Now func() time.Time
 
-	nodeErr error // why ReadToRun has left Node nil
+	nodeErr  error  // why ReadToRun has left Node nil
+	nodeFile string // the file that gave nodeErr
 }
 
 // ReadConfig reads and checks a configuration file, and the node's genesis block and keys. It writes nothing. Every
@@ -179,7 +180,9 @@ func ReadToRun(path string) (*Config, error) {
 	if err != nil || nodeErr == nil {
 		return c, err
 	}
-	if c.Node, c.nodeErr = nil, nodeErr; c.Service == nil {
+	c.Node = nil
+	c.nodeErr, c.nodeFile = nodeErr, path
+	if c.Service == nil {
 		return nil, nodeErr
 	}
 	return c, nil

@@ -1,7 +1,6 @@
 package installation
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -31,7 +31,8 @@ const diskInterval = 100 * time.Millisecond
 // can still reach the ledger, and the monitor stops last.
 //
 // The service outlives its node, because certificates name its URLs for their status. If the node cannot start, fails
-// or is removed, the service logs the cause and uses the other nodes. The node stays down until the next start.
+// or is removed, the service logs the cause and uses the other nodes. The node stays down until the next start,
+// unless it only lacks a port or a key's module; see startingNode.awaitResources.
 type Installation struct {
 	// Service is nil if the file has none. Its daemon has the monitor, whose warning "node" reports on the node.
 	Service *operator.Service
@@ -59,8 +60,8 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 		dial = pipes.dial
 		i.node = startNode(cfg, w, d, pipes)
 		d.Warning("node", i.node.check)
-		if cfg.Node != nil {
-			d.WatchDisk(cfg.Node.Data)
+		if cfg.Node != nil || errors.Is(cfg.nodeErr, keystore.ErrUnavailable) {
+			d.WatchDisk(cfg.Path(NodeDataDir))
 		}
 		d.OnClose(i.node.stop)
 		select {
@@ -73,20 +74,24 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 	if i.Service, err = operator.StartIn(ctx, d, &service, dial); err != nil {
 		return nil, err
 	}
-	if cfg.Node != nil {
+	if i.node != nil {
 		d.Go(i.inheritNodes)
 	}
 	return i, nil
 }
 
-// inheritNodes waits for the node to fail, and then gives the service the URLs that the node has stored. The service
+// inheritNodes gives the service the URLs that the node has stored, when the node fails or has to wait. The service
 // asks for them only from time to time, and cannot verify the members through a node that they have removed.
 func (i *Installation) inheritNodes(ctx context.Context) {
-	select {
-	case <-i.node.failed:
-		list, _ := node.ReadAnnouncements(vfs.Default, i.node.cfg.Node.Data) // The data may be lost.
+	for {
+		select {
+		case <-i.node.failed:
+		case <-i.node.delayed:
+		case <-ctx.Done():
+			return
+		}
+		list, _ := node.ReadAnnouncements(vfs.Default, i.node.cfg.Path(NodeDataDir)) // The data may be lost.
 		i.Service.Policy.AddNodes(list)
-	case <-ctx.Done():
 	}
 }
 
@@ -148,7 +153,8 @@ type startingNode struct {
 	started chan struct{} // closed once member or err is set
 	member  *member.Member
 	err     error
-	failed  chan error // receives err, or the error that later ends the node
+	failed  chan error    // receives err, or the error that later ends the node
+	delayed chan struct{} // receives a value if the node has to wait for a port or a key
 	stop    func() error
 
 	health atomic.Pointer[func(context.Context) error] // nil until the node reports
@@ -160,6 +166,7 @@ type startingNode struct {
 func startNode(c *Config, w io.Writer, within *daemon.Daemon, local net.Listener) *startingNode {
 	n := &startingNode{
 		cfg: c, log: w, within: within, local: local, started: make(chan struct{}), failed: make(chan error, 1),
+		delayed: make(chan struct{}, 1),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	stopped := make(chan error, 1)
@@ -194,14 +201,20 @@ func (n *startingNode) run(ctx context.Context) error {
 
 // open starts the node, and returns once it serves clients.
 func (n *startingNode) open(ctx context.Context) (*member.Member, error) {
-	if err := cmp.Or(n.cfg.nodeErr, n.checkDisk()); err != nil {
-		return nil, err
-	}
-	cfg, err := n.cfg.Node.MemberConfig()
+	settings, err := n.awaitResources(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Log, cfg.Within, cfg.Local, cfg.Personal = n.cfg.Node.Logger(n.log), n.within, n.local, true
+	if err := n.checkDisk(); err != nil {
+		return nil, err
+	}
+	cfg, err := settings.MemberConfig()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Log = settings.Logger(n.log)
+	cfg.Within, cfg.Local = n.within, n.local
+	cfg.Personal = true
 	cfg.Now = n.cfg.Now
 	cfg.Watch = func(health func(context.Context) error) { n.health.Store(&health) }
 	m, err := member.Start(ctx, cfg)
@@ -211,10 +224,10 @@ func (n *startingNode) open(ctx context.Context) (*member.Member, error) {
 // checkDisk makes a node with a service stop before its disk is quite full. That leaves room for the service, and keeps
 // the node's databases from ending the process with a panic.
 func (n *startingNode) checkDisk() error {
-	if n.within == nil || n.cfg.Node == nil {
+	if n.within == nil {
 		return nil
 	}
-	return daemon.CheckDisk(n.cfg.Node.Data)
+	return daemon.CheckDisk(n.cfg.Path(NodeDataDir))
 }
 
 // fail reports the error that ends the node. It does nothing if err is nil, or if the node was told to stop.

@@ -151,7 +151,6 @@ func TestServiceOutlivesItsNode(t *testing.T) {
 	crl := cfg.Service.HTTP.URL + ca.CRLPath(issuer) + "/all.crl"
 	testkit.Check(t, running.Stop())
 
-	take := func(address string) func() error { return testkit.Must(net.Listen("tcp", address)).Close }
 	hide := func(path string) func() error {
 		testkit.Check(t, os.Rename(cfg.Path(path), cfg.Path("hidden")))
 		return func() error {
@@ -162,8 +161,6 @@ func TestServiceOutlivesItsNode(t *testing.T) {
 		spoil func(string) (repair func() error)
 		what  string
 	}{
-		{take, cfg.Node.Listen},
-		{take, cfg.Node.ListenPeers},
 		{hide, installation.NodeKeysDir},
 		{hide, installation.NodeDataDir},
 	} {
@@ -185,6 +182,26 @@ func TestServiceOutlivesItsNode(t *testing.T) {
 		testkit.Check(t, errors.Join(running.Stop(), repair()))
 	}
 	start(t, created.Dir)
+}
+
+// TestNodeWaitsForItsPort starts a service while a port of its node is busy, and then frees the port.
+func TestNodeWaitsForItsPort(t *testing.T) {
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	cfg := testkit.Must(installation.ReadToRun(filepath.Join(created.Dir, installation.ConfigName)))
+	for _, address := range []string{cfg.Node.Listen, cfg.Node.ListenPeers} {
+		taken := testkit.Must(net.Listen("tcp", address))
+		running := testkit.Must(installation.Start(t.Context(), cfg, t.Output()))
+		testkit.Eventually(t, "the probe names the cause", func() bool {
+			resp := testkit.Must(http.Get(cfg.Service.HTTP.URL + "/readyz/node"))
+			defer resp.Body.Close()
+			return bytes.Contains(testkit.Must(io.ReadAll(resp.Body)), []byte("waits for its port"))
+		})
+		testkit.Check(t, taken.Close())
+		_, err := running.Node(t.Context())
+		testkit.Check(t, err)
+		testkit.Check(t, running.WaitReady(t.Context()))
+		testkit.Check(t, running.Stop())
+	}
 }
 
 // TestServiceInheritsTheNodesURLs starts a service for the first time, beside a node that cannot start. So only the

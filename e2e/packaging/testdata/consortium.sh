@@ -81,6 +81,59 @@ processes=$(systemctl show --property MainPID "${units[@]}")
 dpkg --install /mnt/quorate.deb
 [ "$(systemctl show --property MainPID "${units[@]}")" = "$processes" ]
 
+# Each daemon survives SIGHUP. systemd restarts it after a crash, which SIGQUIT causes in a Go program as a panic does.
+has() { [ "$(property "$1" "$2")" = "$3" ]; }
+logged() { journalctl --unit "$1" | grep "$2"; }
+# stays_down UNIT restarts a unit that must refuse to run. A unit that systemd will restart never counts as failed.
+stays_down() {
+	systemctl restart "$1" || true
+	eventually systemctl is-failed "$1"
+	has "$1" ExecMainStatus 2
+}
+rm /etc/systemd/system/quorate-gateway.service.d/override.conf /etc/quorate/trust/*
+jq 'del(.files.reload)' edited >/etc/quorate/gateway.json
+systemctl daemon-reload
+systemctl restart quorate-gateway
+while read -r unit port config data; do
+	ready=(eventually curl -fsS "http://127.0.0.1:$port/readyz")
+	"${ready[@]}"
+	systemctl kill --signal HUP "$unit"
+	eventually logged "$unit" 'ignoring SIGHUP'
+	"${ready[@]}"
+	has "$unit" NRestarts 0
+	systemctl kill --signal QUIT "$unit"
+	eventually has "$unit" NRestarts 1
+	"${ready[@]}"
+
+	# It does not restart a daemon that refuses its configuration, or cannot read its data.
+	echo nonsense >>"$config"
+	stays_down "$unit"
+	sed -i '$d' "$config"
+	chmod u-r $data
+	stays_down "$unit"
+	chmod u+r $data
+	systemctl start "$unit"
+	"${ready[@]}"
+done <<END
+quorate 442 /var/lib/quorate/quorate.json /var/lib/quorate/state/*/
+quorate-gateway 9003 /etc/quorate/gateway.json /var/lib/quorate-gateway/*/
+quorate-slice-gate 9004 /etc/quorate/slice-gate.json /var/lib/quorate-slice-gate/*/
+END
+
+# Nor does it try a wrong PIN again, which would lock the token.
+printf 4321 >$module/pin
+stays_down quorate
+printf 1234 >$module/pin
+systemctl start quorate
+eventually curl -fsS http://127.0.0.1:442/readyz
+
+# The timer of the strongSwan recipe keeps trying. There is no charon here, so each attempt fails.
+tried_twice() { [ "$(logged cell-reconnect 'Failed with result' | wc -l)" -ge 2 ]; }
+cp /mnt/cell-reconnect.* /etc/systemd/system
+systemctl enable --now cell-reconnect.timer
+eventually tried_twice
+property cell-reconnect ExecStart | grep 'sh -c swanctl --list-sas .*; swanctl --initiate'
+
 # Removing the package stops every unit cleanly, and keeps the keys and the data.
 dpkg --remove quorate
 fails systemctl is-active "${units[@]}"

@@ -51,7 +51,7 @@ The same command runs a replica, which quorate join --replica creates.`,
 // PrepareProcess sets the Go runtime up for a process that runs one node.
 func PrepareProcess() {
 	devnet.ShareProcessors(1)
-	abortOnPanic()
+	cli.AbortOnPanic()
 }
 
 // runMember runs a member until the context ends.

@@ -295,8 +295,12 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 	return state, nil
 }
 
+// reopenInterval is the pause between attempts to reach a module or an agent. One that hangs holds up each refresh.
+const reopenInterval = 30 * time.Second
+
 // open opens an issuer's key, unless the previous state has it. After a failure it tries a KMS again only when the
-// issuer is added again, because a token locks itself after a few wrong PINs.
+// issuer is added again, because a token locks itself after a few wrong PINs. The exception is a module or an agent
+// that was only away.
 func (s *Set) open(i *Issuer) {
 	name, before := i.keyName, new(Issuer)
 	if i.Chain[0].Equal(s.cfg.Chain[0]) {
@@ -305,11 +309,14 @@ func (s *Set) open(i *Issuer) {
 	if state := s.State(); state != nil && state.Issuer(i.ID) != nil {
 		before = state.Issuer(i.ID)
 	}
-	if before.Authority != nil || before.Err != nil && before.added == i.added && keystore.IsURI(name) {
+	due := errors.Is(before.Err, keystore.ErrUnavailable) && !i.retired && time.Since(before.tried) > reopenInterval
+	if before.Authority != nil || before.Err != nil && !due && before.added == i.added && keystore.IsURI(name) {
 		i.Key, i.Authority, i.Err = before.Key, before.Authority, before.Err
+		i.tried = before.tried
 		return
 	}
 	key, err := s.cfg.OpenKey(name)
+	i.tried = time.Now()
 	if err == nil {
 		i.Authority, err = s.cfg.NewAuthority(i.Chain, key)
 	}

@@ -29,6 +29,8 @@ type Issuer struct {
 	issuerRow
 	notAfter time.Time // the earliest expiry in the chain
 	revoked  bool      // its root's CRL lists it, or lists another certificate of its key as compromised
+
+	tried time.Time // when this instance last tried to open the key
 }
 
 // Used reports whether the issuer is or has been the default.
