@@ -28,13 +28,15 @@ type service struct {
 	file *installation.File // a row may change it before start
 	env  []string           // more variables for the process
 
+	program string // the binary to run
+
 	device devnettest.Device
 	issued atomic.Pointer[x509.Certificate] // by the last enrolment
 }
 
 // newService returns a service that is registered, holds a device, and does not run.
 func newService(t *testing.T, adjust ...func(*operator.Config)) *service {
-	s := &service{Net: operatorstest.StartOn(t, devnettest.Start(t, 1), adjust...)}
+	s := &service{Net: operatorstest.StartOn(t, devnettest.Start(t, 1), adjust...), program: "quorate"}
 	s.device = s.Deliver(t, "ACME-1", s.OpOne)
 	testkit.Check(t, s.OpOne.Stop())
 	s.file = testkit.Must(installation.ReadFile(filepath.Join(s.OpOne.Config.Dir, installation.ConfigName)))
@@ -47,7 +49,7 @@ func newService(t *testing.T, adjust ...func(*operator.Config)) *service {
 func (s *service) start(t *testing.T) *process {
 	path := filepath.Join(s.OpOne.Config.Dir, installation.ConfigName)
 	testkit.Check(t, s.file.Write(path))
-	cmd := exec.Command("quorate", "serve", "--config", path)
+	cmd := exec.Command(s.program, "serve", "--config", path)
 	cmd.Env = append(os.Environ(), s.env...)
 	p := startProcess(t, s.file.Monitor, cmd)
 	eventually(t, "the service is ready", func(ctx context.Context) error {

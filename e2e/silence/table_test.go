@@ -55,6 +55,8 @@ type cell struct {
 	reported func(context.Context) (bool, error)
 	// restartPeer, unless it is nil, stops the real peer and starts it again, in the column restarts.
 	restartPeer func()
+	// uncancellable says that the daemon cannot end a call that hangs, so it need not recover from one.
+	uncancellable bool
 }
 
 // run checks the cells of a row. They mostly wait, so all run at once, whatever the number of processors.
@@ -84,6 +86,10 @@ func checkCell(t *testing.T, c *cell, f fault) {
 	stop := c.keepWorking(t)
 	eventually(t, "a probe or a metric names the cause", c.reports(true))
 	eventually(t, "unrelated work goes on", c.unrelated)
+	if c.uncancellable && (f == saysNothing || f == stopsMidAnswer) {
+		c.daemon.terminate(t)
+		return
+	}
 	stop()
 
 	if f == restarts && c.restartPeer != nil {
