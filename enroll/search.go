@@ -151,7 +151,7 @@ func lookups(text string, now int64) []store.Lookup {
 		published   = `state = 'published'`
 		never       = math.MaxInt64
 	)
-	word, digits := imported.WordPrefix+text, strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
+	word, digits := imported.WordPrefix+store.Term(text), strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
 	expiring := func(table, only string, r store.Range) store.Lookup {
 		return store.Lookup{Key: `serial`, Table: table, Column: `not_after`, Only: only, Range: r}
 	}

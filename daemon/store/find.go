@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"golang.org/x/text/unicode/norm"
 )
 
 const (
@@ -24,15 +26,46 @@ func Fold(text string) string {
 	return string(folded[:min(len(folded), maxTermRunes)])
 }
 
+// Term is like Fold, but also removes accents, so that "garcia" and "García" find each other. The marks of scripts such
+// as Devanagari and Japanese stay, because they spell other words.
+func Term(text string) string {
+	var plain strings.Builder
+	for _, r := range norm.NFD.String(strings.ToLower(text)) {
+		if r >= 0x300 && r <= 0x36f { // the block Combining Diacritical Marks
+			continue
+		}
+		switch r { // Unicode does not decompose these letters.
+		case 'ß':
+			plain.WriteString("ss")
+		case 'æ':
+			plain.WriteString("ae")
+		case 'œ':
+			plain.WriteString("oe")
+		case 'đ':
+			plain.WriteByte('d')
+		case 'ı':
+			plain.WriteByte('i')
+		case 'ł':
+			plain.WriteByte('l')
+		case 'ø':
+			plain.WriteByte('o')
+		default:
+			plain.WriteRune(r)
+		}
+	}
+	return Fold(norm.NFC.String(plain.String()))
+}
+
 // Terms returns the texts to index so that a search by prefix finds each word of some names. For "Erin Sun" they are
 // "erin sun" and "sun". Each Chinese character starts a word, because Chinese is written without spaces.
+// A search must pass its text through Term.
 func Terms(names ...string) (terms []string) {
 	for _, name := range names {
 		words, inWord := 0, false
 		for i, r := range name {
 			han, letter := unicode.Is(unicode.Han, r), unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit)
 			if words < maxWords && (i == 0 || han || letter && !inWord) {
-				terms, words = append(terms, Fold(name[i:])), words+1
+				terms, words = append(terms, Term(name[i:])), words+1
 			}
 			inWord = letter && !han
 		}
@@ -43,7 +76,7 @@ func Terms(names ...string) (terms []string) {
 
 // Matches reports whether a search for a text would find one of some names. It is for lists that need no index.
 func Matches(text string, names ...string) bool {
-	return slices.ContainsFunc(Terms(names...), func(term string) bool { return strings.HasPrefix(term, Fold(text)) })
+	return slices.ContainsFunc(Terms(names...), func(term string) bool { return strings.HasPrefix(term, Term(text)) })
 }
 
 // A Range has the numbers that are at least From and less than To.

@@ -21,7 +21,10 @@ func TestTerms(t *testing.T) {
 		"Erin  SUN":        `["erin sun" "sun"]`,
 		"*.Corp.example":   `["*.corp.example" "corp.example" "example"]`,
 		"孙艾琳":              `["孙艾琳" "琳" "艾琳"]`,
-		"Élodie\x00O'Neil": `["neil" "o'neil" "élodie o'neil"]`,
+		"Élodie\x00O'Neil": `["elodie o'neil" "neil" "o'neil"]`,
+		"Garci\u0301a":     `["garcia"]`,
+		"Søren Weiß":       `["soren weiss" "weiss"]`,
+		"がく 김":             `["がく 김" "김"]`,
 	} {
 		if got := fmt.Sprintf("%q", store.Terms(name)); got != want {
 			t.Errorf("Terms(%q) = %s, want %s", name, got, want)

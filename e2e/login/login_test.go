@@ -48,7 +48,7 @@ func TestClients(t *testing.T) {
 	testkit.Check(t, err)
 	t.Run("openid-client code flow", w.testNodeCodeFlow)
 	t.Run("openid-client CIBA", w.testNodeCIBA)
-	t.Run("openid-client private_key_jwt", w.testNodeTokens)
+	t.Run("methods", w.testMethods)
 	t.Run("go-oidc", w.testGoOIDC)
 	t.Run("mod_auth_openidc", w.testApache)
 	t.Run("MinIO", w.testMinIO)

@@ -3,19 +3,13 @@
 package login
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
-	"github.com/go-jose/go-jose/v4"
-
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
-	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
 )
@@ -56,20 +50,4 @@ func (w *world) testNodeCIBA(t *testing.T) {
 	a := w.register(t, oidc.Registration{CIBA: true})
 	output := w.approveFor(t, node(t, a, "--input-type=module", "--eval", example(t, "ciba.mjs")))
 	expectAttributes(t, output, attributes{Name: "Alice Li"})
-}
-
-func (w *world) testNodeTokens(t *testing.T) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	testkit.Check(t, err)
-	jwk := jose.JSONWebKey{Key: key, KeyID: "shop-1", Algorithm: "ES256"}
-	private, err := jwk.MarshalJSON()
-	testkit.Check(t, err)
-	a := w.register(t, oidc.Registration{
-		CIBA:       true,
-		IDTokenAlg: "ES256",
-		JWKS:       &jose.JSONWebKeySet{Keys: []jose.JSONWebKey{jwk.Public()}},
-	})
-	cmd := node(t, a, "tokens.js")
-	cmd.Env = append(cmd.Env, "CLIENT_JWK="+string(private), "NUMBER="+w.alice.Number)
-	expectAttributes(t, w.approveFor(t, cmd), attributes{Phone: w.alice.Number})
 }

@@ -251,6 +251,11 @@ func (d memberDesk) replaceAdmin() {
 	d.inspect("laptop member offer review")
 	d.step(nextForm, "asking")
 	d.shows(".job .job .output", `removed key`, `signed +admin key 2`)
+	d.inspect("laptop member offer question")
+	removed := regexp.MustCompile(`removed key +(\w{64})`).FindStringSubmatch(d.text(".job .job .output"))[1]
+	if n := strings.Count(d.text("main"), removed); n != 1 {
+		d.t.Errorf("the page shows the removed key %d times:\n%s", n, d.text("main"))
+	}
 	d.confirm("done")
 	d.inspect("laptop member offer signed")
 	d.prints("quorate sign "+d.download(`a.download`, "back.offer"), `signed +admin key 1 .*\nsigned +admin key 2`)

@@ -183,7 +183,8 @@ func TestRequiredGroup(t *testing.T) {
 	o.update(person.Change{Person: aliceNumber, AddGroups: []string{"staff", "admins"}})
 	tokens := wiki.redeem(b.open(wiki.authorizeURL("openid groups")).approveAll(alice, aliceNumber).result("code"))
 	expectGroups(wiki.claims(tokens), "[admins staff]")
-	expectGroups(shop.claims(shop.signIn(alice, aliceNumber, "openid groups address", "groups")), "<nil>")
+	quiz := o.register(Registration{})
+	expectGroups(quiz.claims(quiz.signIn(alice, aliceNumber, "openid groups address", "groups")), "<nil>")
 	shopping := shop.signIn(alice, aliceNumber, "openid groups")
 	expectGroups(shop.claims(shop.signIn(alice, aliceNumber, "openid profile")), "<nil>")
 

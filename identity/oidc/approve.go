@@ -44,6 +44,27 @@ func (ap *approvals) request(s *session) (*phone.Request, error) {
 	return ap.requestFor(s, app), nil
 }
 
+// requestTo returns a session's request for a person's own phone, which may know what they have declined.
+func (ap *approvals) requestTo(ctx context.Context, who *person.Person, s *session) (*phone.Request, error) {
+	r, err := ap.request(s)
+	if err != nil {
+		return nil, err
+	}
+	r.Declined, err = ap.stillDeclined(ctx, who, s, r.Approval.Claims)
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// suspended returns the refusal for a suspended person who has proved that they have one of their keys.
+func (ap *approvals) suspended() error {
+	if help := ap.cfg.Brand.HelpURL; help != "" {
+		return reason.New(reason.PersonSuspended, "ask %s to resume your account: %s", ap.cfg.name(), help)
+	}
+	return reason.New(reason.PersonSuspended, "ask %s to resume your account", ap.cfg.name())
+}
+
 // requestFor builds a session's request. Pages and signatures both start here. Before the person has chosen a method,
 // the request offers every claim that the app asks for.
 func (ap *approvals) requestFor(s *session, app *apps.App) *phone.Request {
@@ -83,7 +104,7 @@ func (ap *approvals) cardholder(ctx context.Context, q phone.Query, message []by
 		return nil, reason.New(reason.UnknownPerson, "")
 	}
 	if who.Status != login.Active {
-		return nil, reason.New(reason.PersonSuspended, "")
+		return nil, ap.suspended()
 	}
 	return who, nil
 }
@@ -102,7 +123,7 @@ func (ap *approvals) pending(ctx context.Context, q phone.Query) ([]*phone.Reque
 		if s.Method != methodQR {
 			return nil, reason.New(reason.LoginNotPending, "")
 		}
-		r, err := ap.request(s)
+		r, err := ap.requestTo(ctx, who, s)
 		return []*phone.Request{r}, err
 	}
 	list, err := ap.sessions.sentTo(ctx, ap.hasher.target(who.Phone))
@@ -111,7 +132,7 @@ func (ap *approvals) pending(ctx context.Context, q phone.Query) ([]*phone.Reque
 	}
 	requests := []*phone.Request{}
 	for _, s := range list {
-		if r, err := ap.request(s); err == nil {
+		if r, err := ap.requestTo(ctx, who, s); err == nil {
 			requests = append(requests, r)
 		} else if !is(err, reason.LoginNotPending, reason.LoginExpired, reason.UnknownApp, reason.AppUnproved) {
 			return nil, err
@@ -168,7 +189,7 @@ func (ap *approvals) approve(
 	}
 	now, key := ap.cfg.Now(), who.Key(a.KeyID)
 	if err = who.CheckSignIn(key, now); who.Status != login.Active {
-		err = reason.New(reason.PersonSuspended, "")
+		err = ap.suspended()
 	}
 	if err != nil { // Only the key's holder gets here, and the count above limits their records.
 		s.conclude(who.DID, audittrail.ResultOf(err), "method="+s.Method)
@@ -216,6 +237,7 @@ func (ap *approvals) approve(
 	}
 	s.DID, s.target, s.sender, s.purgeAt = who.DID, "", "", s.AskedAt.Add(pageLifetime)
 	s.Offered, s.Declined = nil, nil
+	s.TurnedOn = nil
 	s.advance(stateApproved, now.Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
 	return ap.sessions.save(ctx, s)

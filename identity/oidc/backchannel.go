@@ -20,7 +20,6 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/quorate-pki/quorate/daemon/store"
-	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
@@ -103,7 +102,6 @@ type logoutQueue struct {
 	hasher   *hasher
 	keys     *tokenKeys
 	peers    *peers
-	clients  *clients
 
 	couriers couriers
 }
@@ -210,14 +208,16 @@ func (lq *logoutQueue) attempt(ctx context.Context, n queuedNotice) error {
 	return cmp.Or(failure, err)
 }
 
-// notifyApp posts a logout token to an app (section 2.5), if the app has a URI for that.
+// notifyApp posts a logout token to an app (section 2.5), if the app has a URI for that. An app that has been removed
+// or has lost its proof gets the token too, because its own sessions would otherwise outlive the logins.
 func (lq *logoutQueue) notifyApp(ctx context.Context, n logoutNotice) error {
-	app, err := lq.clients.get(ctx, n.ClientID)
-	if is(err, reason.UnknownApp, reason.AppUnproved) || err == nil && app.BackchannelLogoutURI == "" {
-		return nil
+	var app clientRecord
+	row := lq.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, n.ClientID)
+	if _, err := store.Found(row, store.JSON(&app)); err != nil {
+		return fmt.Errorf("reading app %s: %w", n.ClientID, err)
 	}
-	if err != nil {
-		return err
+	if app.BackchannelLogoutURI == "" {
+		return nil
 	}
 	token, err := lq.logoutToken(n, jose.SignatureAlgorithm(app.IDTokenAlg))
 	if err != nil {

@@ -34,18 +34,7 @@ func startChromium(t *testing.T) *chromium {
 	ctx := browsertest.Start(t)
 	c := &chromium{t: t, ctx: ctx}
 	run(c, chromedp.EmulateViewport(360, 720, chromedp.EmulateMobile))
-	testkit.Must(chromedp.Call(ctx, webauthn.Enable, webauthn.EnableParams{}))
-	c.authenticator = testkit.Must(chromedp.Call(ctx, webauthn.AddVirtualAuthenticator,
-		webauthn.AddVirtualAuthenticatorParams{
-			Options: &webauthn.VirtualAuthenticatorOptions{
-				Protocol:                    webauthn.AuthenticatorProtocolCtap2,
-				Transport:                   webauthn.AuthenticatorTransportInternal,
-				HasResidentKey:              true,
-				HasUserVerification:         true,
-				IsUserVerified:              true,
-				AutomaticPresenceSimulation: true,
-			},
-		})).AuthenticatorID
+	c.authenticator = browsertest.AddAuthenticator(t, ctx)
 	return c
 }
 

@@ -134,10 +134,11 @@ func (p *prompter) askSIM(ctx context.Context, s *session, number string) error 
 	if err != nil || who.Status != login.Active || !who.HasCard() {
 		return err
 	}
-	r, err := p.approvals.request(s)
+	r, err := p.approvals.requestTo(ctx, who, s)
 	if err != nil {
 		return err
 	}
+	r.Approval.Claims = without(r.Approval.Claims, r.Declined...) // A SIM's prompt offers no choice of claims.
 	var keys []login.Key
 	for _, k := range who.Keys {
 		if k.Kind == login.Card {

@@ -47,12 +47,13 @@ func TestNumberVerification(t *testing.T) {
 
 	has(t, shop.camara(shop.signIn(alice, aliceNumber, scope), verifyPath, aboutNumber(aliceNumber)),
 		"devicePhoneNumberVerified", true)
-	declined := shop.signIn(alice, aliceNumber, scope, claimNumberCheck)
-	has(t, shop.camara(declined, verifyPath, aboutNumber(aliceNumber)), "code", "PERMISSION_DENIED")
 
 	tokens = shop.signIn(alice, aliceNumber, scope)
 	one.skip(301 * time.Second)
 	has(t, shop.camara(tokens, verifyPath, aboutNumber(aliceNumber)), "code", "UNAUTHENTICATED")
+
+	declined := shop.signIn(alice, aliceNumber, scope, claimNumberCheck)
+	has(t, shop.camara(declined, verifyPath, aboutNumber(aliceNumber)), "code", "PERMISSION_DENIED")
 }
 
 func TestSIMSwap(t *testing.T) {

@@ -53,6 +53,10 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		return pr.responder.protocolError(err)
 	}
 	s := pr.sessions.draft(flowCIBA, a)
+	s.Declined, err = pr.approvals.stillDeclined(ctx, who, s, claimsOf(a.Scopes))
+	if err != nil {
+		return pr.responder.protocolError(err)
+	}
 	if x.form.Get("matching_code") == "true" {
 		s.Code = newMatchingCode()
 	} else if !byToken {
@@ -63,8 +67,8 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	as.AuthReqID += s.Code
 	s.Secret = digest(as.AuthReqID)
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
-	// A token proves only the number, so it opens no app that requires a group.
-	if byToken && a.tokenSuffices() && x.app.Group == "" && !pr.cfg.Persons.SIMCoolingOff(who) {
+	// A token proves only the number, so it opens no app that requires a group. Nor does it undo a refusal.
+	if byToken && a.tokenSuffices() && x.app.Group == "" && len(s.Declined) == 0 && !pr.cfg.Persons.SIMCoolingOff(who) {
 		return pr.responder.protocolError(pr.approvals.approveByToken(ctx, s, who))
 	}
 	s.ByPasskey = s.Code == "" && pr.prompter.offers(methodPasskey) && pr.cfg.Phones.Webhook != nil &&
@@ -99,7 +103,7 @@ func (p *signInPages) showApproval(w http.ResponseWriter, r *http.Request, s *se
 		return err
 	}
 	frame.Path = approvalPath + s.id
-	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(frame, declinedIn(r, s))})
+	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(frame, s.Declined)})
 	return nil
 }
 

@@ -68,7 +68,12 @@ type Client struct {
 	OverlapUntil time.Time          `json:"overlap_until,omitzero"` // when the last of its earlier credentials ends
 	Proof        site.Status        `json:"proof"`
 	Publish      []site.Publication `json:"publish,omitempty"` // what proves the app
+	// LogoutProblem says why the service will not call BackchannelLogoutURI. Lists and rotations do not check that.
+	LogoutProblem string `json:"logout_problem,omitempty"`
 }
+
+// ExemptionHelps reports whether nobody can sign in to the app now, and an exemption would change that.
+func (c *Client) ExemptionHelps() bool { return !c.Proof.Proved && !c.Proof.Refused && !c.Exempt }
 
 // Unpublished returns the files that the app's site still has to serve.
 func (c *Client) Unpublished() []site.Publication {

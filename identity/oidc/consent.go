@@ -9,6 +9,9 @@ package oidc
 //
 // A card answers only once, because each prompt counts against the number. Its consent screen comes first, and lists
 // all that the app asks for.
+//
+// A declined claim stays declined until the person turns it on, on a screen that showed it turned off. A card's screen
+// knows only what was declined in its browser, so a box that was ticked from the start does not undo a refusal.
 
 import (
 	"bytes"
@@ -24,7 +27,7 @@ import (
 // kindIdentify is the kind of a request that only a passkey answers, to show whose it is. It has no consent.
 const kindIdentify = "identify"
 
-// A decision is what a person's current consents say about a request.
+// A decision is what a person's consents say about a request.
 type decision struct {
 	consentID string   // of the newest consent that covers the request, or ""
 	claims    []string // what the person releases under that consent
@@ -33,15 +36,15 @@ type decision struct {
 
 // decide applies a person's consents to one app, newest first, to a request. A consent covers the request only if it
 // lasts until the login's tokens expire, and its key has not been removed. It does not cover a claim that the person
-// has gained since.
-func decide(receipts []person.Receipt, who *person.Person, scopes []string, until int64) (d decision) {
+// has gained since. A consent that has ended covers nothing, but its refusals still count.
+func decide(receipts []person.PastConsent, who *person.Person, scopes []string, until int64) (d decision) {
 	var answered []string
 	for _, r := range receipts {
 		c := r.Consent
 		offered := without(claimsOf(c.Scopes), r.Lacking...)
 		d.declined = append(d.declined, without(offered, slices.Concat(c.Claims, answered)...)...)
-		answered = append(answered, offered...)
-		if d.consentID == "" && c.Purpose == purposeOf(scopes) && subset(scopes, c.Scopes) &&
+		answered = append(answered, without(offered, answered...)...)
+		if r.Current && d.consentID == "" && c.Purpose == purposeOf(scopes) && subset(scopes, c.Scopes) &&
 			subset(heldClaims(who, scopes), offered) && who.Key(r.Key.ID()) != nil && until < c.Expires {
 			d.consentID, d.claims = c.ID, without(intersect(claimsOf(scopes), c.Claims), d.declined...)
 		}
@@ -65,8 +68,22 @@ func heldClaims(who *person.Person, scopes []string) []string {
 
 // remembered returns what a person has decided about a request.
 func (ap *approvals) remembered(ctx context.Context, who *person.Person, a *ask) (decision, error) {
-	receipts, err := ap.cfg.Persons.Consents(ctx, who.DID, a.ClientID)
+	receipts, err := ap.cfg.Persons.ConsentHistory(ctx, who.DID, a.ClientID)
 	return decide(receipts, who, a.Scopes, ap.cfg.Now().Add(grantLifetime(a.Scopes)).Unix()), err
+}
+
+// stillDeclined returns those of some claims that a person has declined before, and has not turned on in this session.
+func (ap *approvals) stillDeclined(
+	ctx context.Context, who *person.Person, s *session, claims []string,
+) ([]string, error) {
+	if len(claims) == 0 {
+		return nil, nil
+	}
+	d, err := ap.remembered(ctx, who, &s.Ask)
+	if err != nil {
+		return nil, err
+	}
+	return without(intersect(claims, d.declined), s.TurnedOn...), nil
 }
 
 // needsScreen reports whether the person must see the consent screen. A program on the device could pose as an
@@ -119,8 +136,12 @@ func (ap *approvals) recordConsent(
 		return "", err
 	}
 	d, err := ap.remembered(ctx, a.Person, &s.Ask)
-	if err != nil || d.consentID != "" && subset(d.claims, c.Claims) && subset(c.Claims, d.claims) {
-		return d.consentID, err
+	if err != nil {
+		return "", err
+	}
+	sameClaims := subset(d.claims, c.Claims) && subset(c.Claims, d.claims)
+	if d.consentID != "" && sameClaims && subset(declined, d.declined) {
+		return d.consentID, nil
 	}
 	return c.ID, ap.cfg.Persons.GiveConsent(ctx, a, *c, lacking...)
 }

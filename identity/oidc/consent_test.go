@@ -105,7 +105,7 @@ func TestConsentIsAskedOnce(t *testing.T) {
 
 	t.Log("a withdrawn consent is asked again")
 	o.withdraw(&subscriber{did: did})
-	signIn(everyScope).lists(t, "name birthdate email")
+	signIn(everyScope).lists(t, "-name birthdate email")
 }
 
 func TestSomeRequestsAlwaysGetTheConsentScreen(t *testing.T) {
@@ -144,9 +144,10 @@ func TestConsentScreenIsPersonalOnlyAfterAPasskey(t *testing.T) {
 	t.Log("a passkey's session saves the first signature")
 	b := o.visitWithPasskey(own).open(address).submit("start", "method", "passkey")
 	b.lists(t, "phone_number name birthdate")
+	b.shows(t, http.StatusOK, "<bdi>Alice</bdi></strong> (&#43;"+aliceNumber[1:]+")")
 
 	t.Log("another person's passkey does not sign that screen, and gets its own")
-	b.agree(t, erin).lists(t, "email")
+	b.agree(t, erin).lists(t, "email").shows(t, http.StatusOK, "<strong>E-1</strong>")
 	has(t, object{"consents": o.count("person_consents")}, "consents", "0")
 	has(t, shop.arrived(b.agree(t, erin)), "email", "erin@corp.example", "name", nil)
 }

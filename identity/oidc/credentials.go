@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/ecdsa"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/sha256"
 	"slices"
 	"time"
@@ -38,6 +40,30 @@ func (r *clientRecord) credentials(now time.Time) (hashes []byte, keys []jose.JS
 		}
 	}
 	return hashes, keys
+}
+
+// withAlgorithms returns the keys, followed by a copy for each algorithm that a key without "alg" can serve. The
+// library finds the key of an assertion without "kid" only by that member, which is optional (RFC 7517, section 4.4).
+// WebCrypto, for example, exports an EC key with neither.
+func withAlgorithms(keys []jose.JSONWebKey) []jose.JSONWebKey {
+	all := slices.Clone(keys)
+	for _, key := range keys {
+		if key.Algorithm != "" {
+			continue
+		}
+		var algorithms []jose.SignatureAlgorithm
+		switch key.Key.(type) {
+		case *ecdsa.PublicKey:
+			algorithms = []jose.SignatureAlgorithm{jose.ES256}
+		case *rsa.PublicKey:
+			algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.PS256}
+		}
+		for _, algorithm := range algorithms {
+			key.Algorithm = string(algorithm)
+			all = append(all, key)
+		}
+	}
+	return all
 }
 
 // matchesAny reports whether a secret has one of the hashes that clientRecord.credentials returned.

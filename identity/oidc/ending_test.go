@@ -170,3 +170,53 @@ func TestOnlyTheAppCanReplayItsCode(t *testing.T) {
 		has(t, v.userinfo(tokens), "error", "invalid_token")
 	}
 }
+
+func TestRemovedAppHearsThatItsLoginsHaveEnded(t *testing.T) {
+	t.Parallel()
+	forBoth(t, func(t *testing.T, o, _ *operator, v visitor) {
+		bank := o.listener()
+		kept := v.at(bank.app).login()
+		for _, interrupted := range []bool{false, true} {
+			before := o.count("oidc_clients")
+			shop := o.listener()
+			tokens := v.inNewBrowser().at(shop.app).login("scope", "openid offline_access")
+			if interrupted {
+				testkit.Check(t, apps.Remove(t.Context(), o.cfg.Ledger, shop.ID))
+				testkit.Check(t, o.registrar.finishRemovals(t.Context()))
+			} else {
+				testkit.Check(t, o.RemoveApp(t.Context(), shop.ID))
+			}
+			has(t, shop.refresh(tokens), "error", "invalid_client")
+			notify(o)
+			shop.heard(tokens)
+			testkit.Check(t, o.registrar.finishRemovals(t.Context()))
+			if after := o.count("oidc_clients"); after != before {
+				t.Errorf("the database has %s apps, want %s", after, before)
+			}
+		}
+		bank.heard()
+		bank.claims(bank.refresh(kept))
+	})
+}
+
+func TestLoginsEndWithTheExemption(t *testing.T) {
+	t.Parallel()
+	w, _ := newStrictWorld(t)
+	o := w.operator("op-one")
+	alice := o.enrol(aliceNumber, "Alice")
+	wiki, mail := o.listener(), o.listener()
+	o.updateApp(wiki.app, Update{Exempt: new(true)})
+	o.updateApp(mail.app, Update{Exempt: new(true)})
+	v := visitor{wiki.app, newTab(), t, alice, aliceNumber, ""}
+	ended := []object{v.login("scope", "openid offline_access"), wiki.signIn(alice, aliceNumber, "openid")}
+	kept := v.at(mail.app).login()
+
+	o.updateApp(wiki.app, Update{Exempt: new(false)})
+	notify(o)
+	wiki.heard(ended...)
+	o.updateApp(wiki.app, Update{Exempt: new(true)})
+	for _, tokens := range ended {
+		wiki.expectDead(tokens)
+	}
+	mail.claims(mail.refresh(kept))
+}

@@ -52,7 +52,7 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 	case record.public():
 		c.TokenAuthnMethod = goidc.AuthnMethodNone
 	case len(keys) > 0 && (len(hashes) == 0 || x.r.PostFormValue("client_assertion") != ""):
-		c.TokenAuthnMethod, c.JWKS = goidc.AuthnMethodPrivateKeyJWT, &goidc.JSONWebKeySet{Keys: keys}
+		c.TokenAuthnMethod, c.JWKS = goidc.AuthnMethodPrivateKeyJWT, &goidc.JSONWebKeySet{Keys: withAlgorithms(keys)}
 	case basic:
 		c.TokenAuthnMethod = goidc.AuthnMethodSecretBasic
 	default:

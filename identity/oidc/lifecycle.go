@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
@@ -117,8 +118,9 @@ func (u *Update) apply(r *clientRecord) error {
 
 // update implements Provider.UpdateApp.
 func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
+	var before Registration
 	record, err := rg.changeClient(ctx, u.ID, func(r *clientRecord) error {
-		before := r.Registration
+		before = r.Registration
 		err := cmp.Or(u.apply(r), rg.admission.checkRegistration(ctx, &r.Registration, before.Operators))
 		if err == nil && u.Announce != nil {
 			u.Announce(before, r.Registration)
@@ -135,16 +137,49 @@ func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
 		}
 		return apps.Register(ctx, rg.cfg.Ledger, *rg.clients.listing(u.ID, r))
 	})
-	if err == nil {
-		err = rg.endRefused(context.WithoutCancel(ctx), u.ID, record)
-	}
-	if err == nil && u.Exempt != nil && !*u.Exempt {
-		err = rg.sites.Forget(ctx, u.ID)
-	}
 	if err != nil {
 		return nil, err
 	}
-	return rg.checkClient(ctx, u.ID, record, "")
+	// The change is stored, so its consequences must follow even if the admin disconnects.
+	ctx = context.WithoutCancel(ctx)
+	if err := rg.endRefused(ctx, u.ID, record); err != nil {
+		return nil, err
+	}
+	if u.Exempt == nil || *u.Exempt {
+		return rg.checkClient(ctx, u.ID, record, "")
+	}
+	if err := rg.sites.Forget(ctx, u.ID); err != nil {
+		return nil, err
+	}
+	c, err := rg.checkClient(ctx, u.ID, record, "")
+	if err != nil {
+		return nil, err
+	}
+	// The second condition lets a repeated update finish one that was interrupted.
+	if before.Exempt || !c.Proof.Proved {
+		if err := rg.endAll(ctx, u.ID); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// endAll ends all logins of an app.
+func (rg *registrar) endAll(ctx context.Context, id string) error {
+	after := ""
+	for {
+		page, err := rg.sessions.atApp(ctx, id, after)
+		if err != nil {
+			return fmt.Errorf("listing the app's logins: %w", err)
+		}
+		if len(page) == 0 {
+			return nil
+		}
+		after = page[len(page)-1].id
+		if err := rg.notices.endNow(ctx, page...); err != nil {
+			return fmt.Errorf("ending the app's logins: %w", err)
+		}
+	}
 }
 
 // endRefused ends the logins that an app's changed registration no longer allows.
@@ -185,8 +220,41 @@ func (rg *registrar) remove(ctx context.Context, id string) error {
 			return fmt.Errorf("removing the app from the ledger: %w", err)
 		}
 	}
-	_, err = rg.writer.Exec(ctx, `DELETE FROM oidc_clients WHERE id = $1`, id)
-	return cmp.Or(err, rg.sites.Forget(ctx, id))
+	return rg.finishRemoval(context.WithoutCancel(ctx), id)
+}
+
+// finishRemoval ends the logins of an app that the ledger shows as removed. It keeps the app's row while logout notices
+// wait, because the row has their address. The row grants nothing without the ledger's entry.
+func (rg *registrar) finishRemoval(ctx context.Context, id string) error {
+	if err := rg.endAll(ctx, id); err != nil {
+		return err
+	}
+	if err := rg.sites.Forget(ctx, id); err != nil {
+		return err
+	}
+	notice := logoutNotice{ClientID: id}
+	_, err := rg.writer.Exec(ctx, `DELETE FROM oidc_clients
+		WHERE id = $1 AND NOT EXISTS (SELECT 1 FROM oidc_logouts WHERE recipient = $2)`, id, notice.recipient())
+	return store.Wrap("deleting the app", err)
+}
+
+// finishRemovals finishes the removals that were interrupted, or that had logout notices to deliver.
+func (rg *registrar) finishRemovals(ctx context.Context) error {
+	ids, err := store.Collect(ctx, rg.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients`)
+	if err != nil {
+		return fmt.Errorf("listing the apps: %w", err)
+	}
+	for _, id := range ids {
+		// If the ledger's copy is stale, the next call finds the app.
+		_, removed, _ := apps.Find(rg.cfg.Ledger, id)
+		if !removed {
+			continue
+		}
+		if err := rg.finishRemoval(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // changeClient applies a change to an app's record. It starts again if another request has changed the record
@@ -214,12 +282,26 @@ func (rg *registrar) changeClient(
 	}
 }
 
-// checkClient is describeClient after a new check of the app's site.
+// checkClient is describeClient after a new check of the app's site and of its logout URI.
 func (rg *registrar) checkClient(ctx context.Context, id string, r *clientRecord, secret string) (*Client, error) {
 	if _, err := rg.sites.Check(ctx, rg.clients.listing(id, r)); err != nil {
 		return nil, err
 	}
-	return rg.describeClient(ctx, id, r, secret)
+	c, err := rg.describeClient(ctx, id, r, secret)
+	if err != nil {
+		return nil, err
+	}
+	if r.BackchannelLogoutURI == "" {
+		return c, nil
+	}
+	logout, err := url.Parse(r.BackchannelLogoutURI)
+	if err != nil {
+		return nil, err
+	}
+	if err := rg.cfg.Outbound.CheckHost(ctx, logout.Hostname()); err != nil {
+		c.LogoutProblem = err.Error()
+	}
+	return c, nil
 }
 
 // describeClient returns an app as admins see it.

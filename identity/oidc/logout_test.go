@@ -285,11 +285,12 @@ func TestOnlyTheHomeOperatorEndsAVisit(t *testing.T) {
 
 func TestLogoutURIStaysInTheOrigin(t *testing.T) {
 	t.Parallel()
-	o, _, shop := setup(t)
-	for _, uri := range []string{"https://bank.example/", "http://localhost:8250/", "https://shop.example/#x", "%"} {
+	o := newWorld(t).operator("op-one")
+	shop := o.register(at("localhost")) // An update resolves the host.
+	for _, uri := range []string{"https://bank.example/", "http://localhost:8250/", "https://localhost/#x", "%"} {
 		expect(t, errOf(o.UpdateApp(t.Context(), Update{ID: shop.ID, BackchannelLogoutURI: &uri})), reason.BadApp)
 	}
-	for _, uri := range []string{"https://shop.example/cb?logout=backchannel", ""} {
+	for _, uri := range []string{"https://localhost/cb?logout=backchannel", ""} {
 		got := testkit.Must(o.UpdateApp(t.Context(), Update{ID: shop.ID, BackchannelLogoutURI: &uri}))
 		if got.BackchannelLogoutURI != uri {
 			t.Errorf("the URI is %q, want %q", got.BackchannelLogoutURI, uri)

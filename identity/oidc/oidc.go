@@ -277,6 +277,9 @@ func (p *Provider) Run(ctx context.Context) {
 	sites.Go(func() {
 		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.registrar.recordRotations)
 	})
+	sites.Go(func() {
+		daemon.Every(ctx, p.cfg.Logger, "finish the removals of apps", 5*time.Minute, p.registrar.finishRemovals)
+	})
 	// Requests to other operators need the list of operators, and this one's published keys. The first Maintain
 	// provides both. If it fails, those tasks start too, and report what they lack.
 	maintained := make(chan struct{})

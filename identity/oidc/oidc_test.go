@@ -140,9 +140,10 @@ func TestLoginWithoutNewConsentNeedsNoNode(t *testing.T) {
 	}
 
 	started := shop.ask(aliceNumber, "openid profile")
-	expect(t, alice.Approve(t.Context(), alice.request(), phone.Choice{}), reason.ServiceFailed)
+	withName := phone.Choice{TurnedOn: []string{"name"}}
+	expect(t, alice.Approve(t.Context(), alice.request(), withName), reason.ServiceFailed)
 	o.ledger.SetDown(false)
-	alice.approve()
+	expect(t, alice.Approve(t.Context(), alice.request(), withName), reason.Accepted)
 	has(t, shop.claims(shop.poll(started)), "name", "Alice")
 }
 

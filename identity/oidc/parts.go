@@ -58,7 +58,7 @@ func (p *Provider) buildRules() {
 	p.verifier = &numberVerifier{cfg: &p.cfg, numbers: p.numbers, hasher: p.hasher, keys: p.keys, peers: p.peers}
 	p.verifier.quotas.Store(new([]daemon.Quota))
 	p.notices = &logoutQueue{cfg: &p.cfg, reader: p.reader, writer: p.writer, web: p.web, sessions: p.sessions,
-		hasher: p.hasher, keys: p.keys, peers: p.peers, clients: p.clients}
+		hasher: p.hasher, keys: p.keys, peers: p.peers}
 	p.registrar = &registrar{cfg: &p.cfg, writer: p.writer, sites: p.sites, sessions: p.sessions, clients: p.clients,
 		admission: p.admission, notices: p.notices}
 	p.browsers = &browsers{cfg: &p.cfg, sessions: p.sessions, hasher: p.hasher, peers: p.peers, cookies: p.cookies,

@@ -293,12 +293,33 @@ func (pr *protocol) serve(w http.ResponseWriter, r *http.Request) {
 	if x.r.ParseForm() != nil { // A dropped parameter could be a demand.
 		x.err = invalidRequest("the parameters are not URL-encoded, or exceed 64 KiB")
 	} else {
+		decodeBasicAuth(x.r)
 		pr.prepare(x)
 		pr.library.ServeHTTP(x, x.r)
 	}
 	if x.err != nil {
 		pr.report(x)
 	}
+}
+
+// decodeBasicAuth undoes the form encoding of a client's id and secret (RFC 6749, section 2.3.1), which the library
+// does not expect. Some clients send the underscore of a client id as %5F. No id or secret has a % or a +, so a client
+// that encodes nothing works too. Malformed credentials stay as they are, and the library refuses them.
+func decodeBasicAuth(r *http.Request) {
+	encodedID, encodedSecret, ok := r.BasicAuth()
+	if !ok {
+		return
+	}
+	id, err := url.QueryUnescape(encodedID)
+	if err != nil || strings.Contains(id, ":") {
+		return
+	}
+	secret, err := url.QueryUnescape(encodedSecret)
+	if err != nil {
+		return
+	}
+	r.Header = r.Header.Clone()
+	r.SetBasicAuth(id, secret)
 }
 
 // prepare keeps a request's parameters in the exchange, and removes those that the library would refuse needlessly.

@@ -185,7 +185,12 @@ func TestSuspendedPerson(t *testing.T) {
 	r := alice.request()
 
 	expect(t, o.cfg.Persons.Suspend(t.Context(), alice.did), reason.Accepted)
-	expect(t, alice.Approve(t.Context(), r, phone.Choice{}), reason.PersonSuspended)
+	for _, err := range []error{alice.Approve(t.Context(), r, phone.Choice{}), errOf(alice.Pending(t.Context()))} {
+		expect(t, err, reason.PersonSuspended)
+		if !strings.Contains(err.Error(), "ask Operator One") {
+			t.Errorf("the phone is not told whom to ask: %v", err)
+		}
+	}
 	has(t, shop.ask(aliceNumber, "openid"), "error", "unknown_user_id")
 	has(t, shop.poll(approved), "error", "invalid_grant")
 	has(t, shop.userinfo(tokens), "error", "invalid_token")

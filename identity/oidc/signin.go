@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -69,6 +70,9 @@ func (p *signInPages) frame(s *session) (pages.Login, error) {
 
 // showSignIn shows the current step of a session, or sends the browser on once the person has answered.
 func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *session) error {
+	if s.State == stateApproved && s.Local != nil && !s.Personal { // The phone may have withheld more claims.
+		p.rememberDeclined(w, r, s, without(claimsOf(s.Ask.Scopes), s.Local.Claims...), s.Local.Claims)
+	}
 	if s.State == stateDenied || s.State == stateApproved {
 		return p.signOn.conclude(w, r, s)
 	}
@@ -80,8 +84,14 @@ func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *sess
 		return err
 	}
 	if s.showsConsent() && !p.sessions.expired(s) {
+		who, err := p.cfg.Persons.Summary(r.Context(), s.DID)
+		if err != nil {
+			return err
+		}
 		page := consentPage(frame, s.Declined)
 		page.Personal = true
+		page.Name = who.Name
+		page.Handle = cmp.Or(who.Phone, who.ID)
 		p.pages.Render(w, r, http.StatusOK, page)
 		return nil
 	}
@@ -167,6 +177,7 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 		}
 	}
 	offered := intersect(asked, r.PostForm["claim"])
+	s.TurnedOn = intersect(offered, declinedIn(r, s))
 	switch err := p.askFromBrowser(r, s, method, number, offered); {
 	case is(err, reason.LoginFlood):
 		return refuse(http.StatusTooManyRequests, "flood")
@@ -180,11 +191,8 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	if number != "" {
 		p.cookies.set(w, hintCookie, number, signInPath(s.id), pageLifetime)
 	}
-	if declined := without(asked, offered...); len(declined) > 0 && !s.Personal {
-		p.cookies.set(w, declinedCookie+s.Ask.ClientID, strings.Join(declined, "."), "/login/",
-			phone.ConsentLifetime*time.Second)
-	} else if len(offered) > 0 {
-		p.cookies.set(w, declinedCookie+s.Ask.ClientID, "", "/login/", -time.Second)
+	if !s.Personal {
+		p.rememberDeclined(w, r, s, without(asked, offered...), nil)
 	}
 	http.Redirect(w, r, signInPath(s.id), http.StatusSeeOther)
 	return nil
@@ -225,6 +233,20 @@ func (p *signInPages) showConsent(
 // declinedIn returns what was last declined in this browser. It serves a screen for a person who is not known yet.
 func declinedIn(r *http.Request, s *session) []string {
 	return strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
+}
+
+// rememberDeclined updates what declinedIn returns. A claim that this login has not asked for keeps its state.
+func (p *signInPages) rememberDeclined(
+	w http.ResponseWriter, r *http.Request, s *session, declined, released []string,
+) {
+	name := declinedCookie + s.Ask.ClientID
+	others := without(declinedIn(r, s), slices.Concat(declined, released, []string{""})...)
+	value := strings.Join(slices.Concat(others, declined), ".")
+	if value != "" {
+		p.cookies.set(w, name, value, "/login/", phone.ConsentLifetime*time.Second)
+	} else if cookie(r, name) != "" {
+		p.cookies.set(w, name, "", "/login/", -time.Second)
+	}
 }
 
 func consentPage(frame pages.Login, declined []string) pages.Consent {

@@ -133,5 +133,10 @@ func TestCompanyInChromium(t *testing.T) {
 		look("6-offer", "#offer", "your details", "等资料")
 		open(o.cfg.Issuer + "/account/lost")
 		look("7-lost", "#secure", "remove the device", "移除该设备")
+
+		testkit.Check(t, o.cfg.Persons.Suspend(t.Context(), did))
+		signIn()
+		c.click("#by-passkey")
+		look("8-suspended", "#suspended:not([hidden])", "Ask Example Corp", "请联系 Example Corp")
 	}
 }

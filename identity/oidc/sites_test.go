@@ -144,6 +144,9 @@ func TestExemptionIsForOwnSubscribers(t *testing.T) {
 		web.publish(bank.Publish...)
 		fake.Exempt, fake.RedirectURIs = true, []string{}
 		a := one.register(fake)
+		if !a.Proof.Refused {
+			t.Errorf("the proof does not show the site's refusal: %+v", a.Proof)
+		}
 		has(t, a.ask(aliceNumber, "openid"), "auth_req_id", nil)
 		web.responses.Clear()
 		one.expectProof(a, false, "the status is 404")

@@ -128,7 +128,20 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 			}
 		}
 	}
-	return results, s.changes.commit(ctx, steps)
+	if err := s.changes.commit(ctx, steps); err != nil {
+		return results, err
+	}
+	for i, r := range results {
+		if r.Err != nil || r.DID == "" {
+			continue
+		}
+		duplicates, err := s.records.duplicates(ctx, r.DID, changes[i].Claims)
+		if err != nil {
+			return results, err
+		}
+		results[i].Duplicates = duplicates
+	}
+	return results, nil
 }
 
 // A changeApplier plans the steps of Apply, and commits them in batches.

@@ -71,6 +71,35 @@ func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, 
 	return &receipts[0].Receipt, nil
 }
 
+// A PastConsent is a consent that a person has signed, and that may have ended since.
+type PastConsent struct {
+	Receipt
+	Current bool // it is on the ledger, and is neither withdrawn nor expired
+}
+
+// ConsentHistory returns all of a person's consents to an app, newest first. A consent that has ended allows nothing,
+// but still shows what the person has declined. ConsentHistory sends no request to the ledger.
+func (s *Service) ConsentHistory(ctx context.Context, did, clientID string) ([]PastConsent, error) {
+	columns := func(c *PastConsent) []any { return []any{store.JSON(&c.Receipt), &c.Current} }
+	history, err := store.Collect(ctx, s.reads, columns, `SELECT receipt, withdrawn = 0 FROM person_consents
+		WHERE did = $1 AND client_id = $2 ORDER BY issued_at DESC`, did, clientID)
+	if err != nil {
+		return nil, fmt.Errorf("reading the consents: %w", err)
+	}
+	for i, c := range history {
+		if !c.Current {
+			continue
+		}
+		err := consent.Check(s.cfg.Ledger, &c.Consent, s.cfg.now())
+		if is(err, reason.ConsentNotCurrent) {
+			history[i].Current = false
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return history, nil
+}
+
 // EverConsented reports whether the operator holds a consent of a person to an app, even one that has ended.
 func (s *Service) EverConsented(ctx context.Context, did, clientID string) (bool, error) {
 	var n int64

@@ -82,6 +82,8 @@ type Enrolled struct {
 	Fields   []string
 	Existing bool  // an earlier request enrolled the same number, key and claims
 	Err      error // why the person was not enrolled
+	// Duplicates warns about the claims of the request that another subscriber has too.
+	Duplicates []Duplicate
 }
 
 // fieldNames returns the sorted names of some claims, and of the other fields that are true.
@@ -135,6 +137,11 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 		}
 		if r.Err != nil {
 			results[i] = Enrolled{DID: r.DID, Err: r.Err}
+			continue
+		}
+		results[i].Duplicates, err = s.records.duplicates(ctx, r.DID, requests[i].Claims)
+		if err != nil {
+			return results, err
 		}
 	}
 	return results, nil

@@ -23,7 +23,7 @@ func (s *Service) Search(ctx context.Context, text string, limit int) (list []Su
 		store.Lookup{Key: `did`, Table: `persons`, Column: `lower(local_id)`, Only: `local_id IS NOT NULL`,
 			Prefix: strings.TrimPrefix(text, IDPrefix)},
 		store.Lookup{Key: `did`, Table: `persons`, Column: `phone`, Prefix: "+" + strings.TrimPrefix(number, "+")},
-		store.Lookup{Key: `did`, Table: `person_terms`, Column: `term`, Prefix: text},
+		store.Lookup{Key: `did`, Table: `person_terms`, Column: `term`, Prefix: store.Term(text)},
 		store.Lookup{Key: `did`, Table: `person_groups`, Column: `lower(name)`, Prefix: text},
 		store.Lookup{Key: `did`, Table: `persons`, Column: `did`, Prefix: did},
 		store.Lookup{Key: `did`, Table: `persons`, Column: `erase_at`, Only: `erase_at > 0`,
@@ -41,8 +41,8 @@ func (s *Service) Search(ctx context.Context, text string, limit int) (list []Su
 	return list, err
 }
 
-// indexNames stores a person's name for lists, and the terms by which Search finds them. An erasure deletes both with
-// the person's row.
+// indexNames stores a person's name for lists, and the terms by which Search and duplicates find them. An erasure
+// deletes both with the person's row.
 func indexNames(tx *store.Tx, did string, claims map[string]any) {
 	claim := func(name string) string {
 		text, _ := claims[name].(string)
@@ -53,7 +53,13 @@ func indexNames(tx *store.Tx, did string, claims map[string]any) {
 		return
 	}
 	tx.Change(`DELETE FROM person_terms WHERE did = $1`, did)
-	for _, term := range store.Terms(claim("name"), parts, claim("email"), claim("preferred_username")) {
+	terms := store.Terms(claim("name"), parts, claim("email"), claim("preferred_username"))
+	for _, name := range accountNames() {
+		if term := accountTerm(name, claims); term != "" {
+			terms = append(terms, term)
+		}
+	}
+	for _, term := range terms {
 		tx.Change(`INSERT INTO person_terms (did, term) VALUES ($1, $2)`, did, term)
 	}
 }

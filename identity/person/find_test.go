@@ -57,6 +57,9 @@ func testSearch(t *testing.T, w *world) {
 	finds("Erin Wu", "wu")
 	finds("", "sun")
 
+	testkit.Must(w.Enrol(ctx, person.Enrolment{ID: "G-1", Claims: map[string]any{"name": "José García"}}))
+	finds("José García", "garcia", "GARCÍA", "jose garcí", "Garci\u0301a")
+
 	finds("", "susp", "erased")
 	testkit.Check(t, w.ScheduleErasure(ctx, erin))
 	day := testkit.Must(w.Summary(ctx, erin)).EraseAt.Format(time.DateOnly)

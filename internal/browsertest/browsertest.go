@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/webauthn"
 	"github.com/chromedp/chromedp"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -44,6 +45,28 @@ func Run[T any](t testing.TB, tab context.Context, action chromedp.Action[T]) T 
 		t.Fatal(err)
 	}
 	return result
+}
+
+// AddAuthenticator gives a tab a virtual authenticator for passkeys, which approves every request.
+func AddAuthenticator(t testing.TB, tab context.Context) webauthn.AuthenticatorID {
+	t.Helper()
+	if _, err := chromedp.Call(tab, webauthn.Enable, webauthn.EnableParams{}); err != nil {
+		t.Fatal(err)
+	}
+	added, err := chromedp.Call(tab, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{
+		Options: &webauthn.VirtualAuthenticatorOptions{
+			Protocol:                    webauthn.AuthenticatorProtocolCtap2,
+			Transport:                   webauthn.AuthenticatorTransportInternal,
+			HasResidentKey:              true,
+			HasUserVerification:         true,
+			IsUserVerified:              true,
+			AutomaticPresenceSimulation: true,
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return added.AuthenticatorID
 }
 
 // PreferScheme makes a tab prefer the colour scheme "light" or "dark".

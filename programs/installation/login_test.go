@@ -21,7 +21,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/chromedp/cdproto/webauthn"
 	"github.com/chromedp/chromedp"
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
@@ -124,17 +123,7 @@ func startBrowser(t *testing.T, issuer *x509.Certificate) (open, click func(stri
 	tab := browsertest.Start(t,
 		chromedp.Flag("ignore-certificate-errors-spki-list", base64.StdEncoding.EncodeToString(pin[:])))
 	browsertest.Run(t, tab, chromedp.Navigate("about:blank"))
-	testkit.Must(chromedp.Call(tab, webauthn.Enable, webauthn.EnableParams{}))
-	testkit.Must(chromedp.Call(tab, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{
-		Options: &webauthn.VirtualAuthenticatorOptions{
-			Protocol:                    webauthn.AuthenticatorProtocolCtap2,
-			Transport:                   webauthn.AuthenticatorTransportInternal,
-			HasResidentKey:              true,
-			HasUserVerification:         true,
-			IsUserVerified:              true,
-			AutomaticPresenceSimulation: true,
-		},
-	}))
+	browsertest.AddAuthenticator(t, tab)
 	open = func(url string) { browsertest.Run(t, tab, chromedp.Navigate(url)) }
 	click = func(selector string) {
 		script := fmt.Sprintf(`document.readyState == "complete" &&

@@ -66,6 +66,7 @@ type Status struct {
 	Expires   time.Time `json:"expires,omitzero"` // when the proof lapses, unless a later check succeeds
 	CheckedAt time.Time `json:"checked_at,omitzero"`
 	Problem   string    `json:"problem,omitempty"` // why the last check failed
+	Refused   bool      `json:"refused,omitempty"` // a served file omits the app, which overrides an exemption
 }
 
 // NewChecker returns a checker. The caller should call Maintain every minute.
@@ -131,13 +132,14 @@ func (c *Checker) spend(operator string) bool {
 
 // Status returns the stored result for an app. It sends no request.
 func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err error) {
-	var until int64
-	_, err = store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(valid_until, 0), checked_at, problem
+	until := int64(-1) // The column is NULL without a proof, and 0 after a refusal.
+	_, err = store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(valid_until, -1), checked_at, problem
 		FROM app_proofs
 		WHERE id = $1 AND name = $2`, app.ID, app.Name), &until, store.Millis(&s.CheckedAt), &s.Problem)
 	if until > 0 {
 		s.Expires = time.UnixMilli(until).UTC()
 	}
+	s.Refused = until == 0
 	s.Proved = c.cfg.Now().Before(s.Expires)
 	return s, store.Wrap("reading an app's proof", err)
 }

@@ -92,6 +92,18 @@ func public(host string) bool {
 	return err != nil && dot > 0 && !slices.Contains([]string{"localhost", "example", "invalid"}, host[dot+1:])
 }
 
+// Readable reports whether operators would try to read all of these files. They read none from a host such as
+// localhost, so only an exemption lets people sign in to an app there.
+func Readable(list []Publication) bool {
+	for _, p := range list {
+		u, err := url.Parse(p.URL)
+		if err != nil || !public(u.Host) {
+			return false
+		}
+	}
+	return true
+}
+
 // fetch returns the file at a URL. The client must not follow redirects.
 func fetch(ctx context.Context, web *http.Client, address string) (*File, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)

@@ -68,7 +68,8 @@ type Consent struct {
 	Login
 	Method, Phone, Pass string // from the previous page
 	Claims              []Claim
-	Personal            bool // the person is known, and their passkey signs on this page
+	Personal            bool   // the person is known, and their passkey signs on this page
+	Name, Handle        string // of a known person: their name, which may be empty, and their number or id
 }
 
 // Approval shows an app's backchannel request, which the person approves with a passkey.

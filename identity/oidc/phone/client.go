@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -91,6 +92,7 @@ func (c *Client) Identity(ctx context.Context) (me Identity, err error) {
 type Choice struct {
 	Code     string   // the matching code, if the request has one; a wrong code cancels the login
 	Declined []string // the claims to withhold
+	TurnedOn []string // the claims to release although they are in Request.Declined
 }
 
 // Approve signs a request and sends the answer.
@@ -108,7 +110,13 @@ func (c *Client) Sign(r *Request, choice Choice) (a Answer, err error) {
 	if (r.Kind == AddKey) != (r.NewKey != nil) || (r.Kind == SignIn) == (r.Approval.ClientID == AccountClient) {
 		return a, reason.New(reason.ApprovalMismatch, "the operator's request does not fit its kind")
 	}
-	a = Answer{RequestID: r.ID, Code: choice.Code, Consent: r.Consent(choice.Declined), KeyID: c.keyID}
+	declined := slices.Clone(choice.Declined)
+	for _, claim := range r.Declined {
+		if !slices.Contains(choice.TurnedOn, claim) {
+			declined = append(declined, claim)
+		}
+	}
+	a = Answer{RequestID: r.ID, Code: choice.Code, Consent: r.Consent(declined), KeyID: c.keyID}
 	a.Signature, err = login.Sign(c.cfg.Card, r.ApprovalMessage(a.Consent))
 	return a, err
 }

@@ -88,6 +88,10 @@ components:
         code: {type: string, description: The code that the browser shows. Have the person type it. Never show it.}
         created_at: {type: integer}
         approval: {$ref: "#/components/schemas/Approval"}
+        declined:
+          type: array
+          items: {type: string}
+          description: The offered claims that the person has declined before. Withhold each unless they turn it on.
         new_key:
           type: object
           description: The passkey that a request of the kind add-key endorses.

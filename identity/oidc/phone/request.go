@@ -46,6 +46,8 @@ type Request struct {
 	// person may decline any of them.
 	Approval login.Approval `json:"approval"`
 	NewKey   *NewKey        `json:"new_key,omitempty"` // set if Kind is AddKey
+	// Declined has those of the offered claims that the person has declined before. A phone shows them turned off.
+	Declined []string `json:"declined,omitempty"`
 }
 
 // A NewKey is a key that waits for an endorsement.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/identity/apps/site"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
@@ -48,17 +49,20 @@ func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 func newAppRegister() *cobra.Command {
 	var r oidc.Registration
 	var jwks string
-	cmd := admincmd.Call(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "register --name NAME [--kind KIND] [--redirect URI]... [--origin ORIGIN] [--sector HOST]",
 		Short: "Register an app, and print its credentials and the file that its site must publish",
 		Long: `Register an app with the operator, and publish its name, kind, origin and sector on the ledger. People
 can sign in once the app's site serves the file that this command prints. The client secret is shown only once. An
 app with --jwks authenticates with private_key_jwt and gets no secret.
 
+An app on localhost or on an intranet cannot serve that file, and needs --exempt. The command warns about that, and
+about a --backchannel-logout URI that the service will not call.
+
 All redirect URIs must have the app's origin. A server or native app may also use a loopback address, and a
 native app a private-use scheme.`,
 		Example: `  quorate app register --name "Demo shop" --redirect http://localhost:3000/cb --ciba --json`,
-	}, signin.AppsPath, &r, func([]string) error { return readKeySet(jwks, &r.JWKS) }, showApp)
+	}
 	changeableAppFlags(cmd, &r)
 	cmd.Flags().StringVar(&r.Kind, "kind", "server", "server, browser or native; only a server app has credentials")
 	cmd.Flags().StringVar(&r.Origin, "origin", "",
@@ -66,7 +70,19 @@ native app a private-use scheme.`,
 	cmd.Flags().StringVar(&r.Sector, "sector", "", "the host from which sub derives; default: that of the origin")
 	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's public keys")
 	cli.Require(cmd, "name")
-	return cmd
+	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (oidc.Client, error) {
+		if err := readKeySet(jwks, &r.JWKS); err != nil {
+			return oidc.Client{}, err
+		}
+		app, err := admin.Post[oidc.Client](ctx, api, signin.AppsPath, r)
+		if err != nil {
+			return oidc.Client{}, err
+		}
+		if cli.WantsJSON(cmd) { // The result usually goes into a file, where nobody would see its problems.
+			printWarnings(cmd.ErrOrStderr(), app)
+		}
+		return app, nil
+	}, showApp)
 }
 
 func newAppList() *cobra.Command {
@@ -92,7 +108,8 @@ func newAppUpdate() *cobra.Command {
 		Args:  cobra.ExactArgs(1),
 		Short: "Change an app",
 		Long: `Change the settings whose flags are given. The app's site must list a new name first. An app's kind,
-origin and sector cannot change: register another app with the same sector.
+origin and sector cannot change: register another app with the same sector. Removing an exemption with --exempt=false
+ends all of the app's logins for good.
 
 ` + cli.ListHelp,
 		Example: "  quorate app update $CLIENT_ID --redirect https://shop.example/callback --ciba=false"}
@@ -161,8 +178,10 @@ func newAppRemove() *cobra.Command {
 	var r signin.AppRequest
 	return admincmd.Call(cli.Irreversible(&cobra.Command{Use: "remove CLIENT-ID", Args: cobra.ExactArgs(1),
 		Short: "Remove an app for good",
-		Long: `Remove an app. Its credentials and tokens stop working, and every operator withdraws the consents to
-it. The client id is never used again. A new app with the same sector finds the same users, who must consent again.`,
+		Long: `Remove an app. Its credentials and tokens stop working, it gets a logout notice for each login,
+and every operator withdraws the consents to it.
+
+The client id is never used again. A new app with the same sector finds the same users, who must consent again.`,
 		Example: "  quorate app remove $CLIENT_ID",
 	}, "This removes the app ARGS for good, and withdraws all consents to it."), signin.AppsPath+"/remove", &r,
 		admincmd.FirstArgument(&r.ID),
@@ -179,6 +198,22 @@ func proofOf(app oidc.Client) string {
 	return "missing, so nobody can sign in"
 }
 
+// needsExemption reports whether only an exemption can let people sign in to an app.
+func needsExemption(app oidc.Client) bool { return app.ExemptionHelps() && !site.Readable(app.Publish) }
+
+// printWarnings says what will not work for an app, and what the admin can do about it.
+func printWarnings(w io.Writer, app oidc.Client) {
+	switch {
+	case needsExemption(app):
+		cli.PrintLine(w, "warning: nobody can sign in, because an app without a public host name needs --exempt; run: quorate app update %s --exempt", app.ID)
+	case app.ExemptionHelps():
+		cli.PrintLine(w, "warning: nobody can sign in until the app's site lists it; for an intranet app, run instead: quorate app update %s --exempt", app.ID)
+	}
+	if app.LogoutProblem != "" {
+		cli.PrintLine(w, "warning: the service will not call the logout URI: %s", app.LogoutProblem)
+	}
+}
+
 func showApp(w io.Writer, app oidc.Client) error {
 	line := func(pairs ...string) { cli.PrintFields(w, 14, pairs...) }
 	line("issuer", app.Issuer, "client_id", app.ID, "client_secret", app.Secret, "name", app.Name, "kind", app.Kind,
@@ -192,7 +227,8 @@ func showApp(w io.Writer, app oidc.Client) error {
 	}
 	line("proof", proofOf(app))
 	line("problem", app.Proof.Problem)
-	if len(app.Unpublished()) == 0 {
+	printWarnings(w, app)
+	if len(app.Unpublished()) == 0 || needsExemption(app) {
 		return nil
 	}
 	for _, p := range app.Unpublished() {

@@ -285,12 +285,12 @@ func testTrailDetails(a *adminTest) {
 		ID string `json:"client_id"`
 	}
 	testkit.Check(a.t, json.Unmarshal([]byte(a.run(0, "", "app register --name Wiki --exempt --json "+
-		"--redirect https://wiki.example/cb --backchannel-logout https://wiki.example/out?k="+pasted)), &app))
-	update := "app update " + app.ID + " --name Wiki --backchannel-logout https://wiki.example/out?j=" + pasted
+		"--redirect https://localhost/cb --backchannel-logout https://localhost/out?k="+pasted)), &app))
+	update := "app update " + app.ID + " --name Wiki --backchannel-logout https://localhost/out?j=" + pasted
 	for i := range 6 {
-		update += fmt.Sprintf(" --redirect https://wiki.example/%0900d", i)
+		update += fmt.Sprintf(" --redirect https://localhost/%0900d", i)
 	}
-	a.run(0, "", update+" --redirect https://wiki.example/seventh")
+	a.run(0, "", update+" --redirect https://localhost/seventh")
 	var rows []struct{ Result, Detail string }
 	testkit.Check(a.t, json.Unmarshal([]byte(a.run(0, "", "serve audit list --json --action app.update")), &rows))
 	var whole string
@@ -300,7 +300,7 @@ func testTrailDetails(a *adminTest) {
 		}
 	}
 	if !strings.HasPrefix(whole, "changed=backchannel_logout_uri,redirect_uris redirect_uris+=") ||
-		!strings.HasSuffix(whole, `/seventh"] redirect_uris-=[] backchannel_logout_uri="https://wiki.example/out"`) {
+		!strings.HasSuffix(whole, `/seventh"] redirect_uris-=[] backchannel_logout_uri="https://localhost/out"`) {
 		a.t.Errorf("the update is recorded as %s", whole)
 	}
 	if all := a.run(0, "", "serve audit list --all --json"); strings.Contains(all, pasted) {

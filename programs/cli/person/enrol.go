@@ -58,9 +58,17 @@ To enrol many subscribers, use "quorate person import".`,
 		if err != nil {
 			return r, err
 		}
+		warnOfDuplicates(cmd, "", results[0])
 		return results[0], results[0].Err()
 	}
 	return cli.AdminCommand(cmd, enrol, cli.Line(func(r persons.EnrolResult) string { return r.DID }))
+}
+
+// warnOfDuplicates prints a warning on standard error for each claim that another person has too.
+func warnOfDuplicates(cmd *cobra.Command, prefix string, r persons.EnrolResult) {
+	for _, d := range r.Duplicates {
+		cli.PrintLine(cmd.ErrOrStderr(), "%swarning: %s has the same %s, so apps may give both the same account; if they are different people, change one with quorate person update", prefix, d.DID, d.Claim)
+	}
 }
 
 // readRow returns the next row, with the proof of its card.
@@ -126,6 +134,7 @@ func importFile(cmd *cobra.Command, api *admin.Client, path string, emit func(im
 			line := importedLine{row.Line, r, outcome(r, row.Change != nil)}
 			counts[line.outcome]++
 			_ = emit(line) // The root command reports a failed write.
+			warnOfDuplicates(cmd, fmt.Sprintf("line %d: ", row.Line), r)
 		})
 	if err != nil {
 		return err

@@ -172,6 +172,7 @@ func TestPersons(t *testing.T) {
 	t.Run("disclosure and porting", func(t *testing.T) { testServices(newPersonTest(t, net)) })
 	t.Run("outage", func(t *testing.T) { testOutage(newPersonTest(t, net)) })
 	t.Run("changes", func(t *testing.T) { testChanges(newPersonTest(t, net)) })
+	t.Run("duplicates", func(t *testing.T) { testDuplicates(newPersonTest(t, net)) })
 	t.Run("ranges", func(t *testing.T) { testRanges(newPersonTest(t, net)) })
 	t.Run("CSV", func(t *testing.T) { testCSV(newPersonTest(t, net)) })
 }

@@ -96,6 +96,7 @@ func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args
 			if err != nil {
 				return r, err
 			}
+			warnOfDuplicates(cmd, "", results[0])
 			if r.EnrolResult = results[0]; r.Err() != nil || !cli.ListGiven(cmd.Flags(), "group") {
 				return r, r.Err()
 			}

@@ -56,6 +56,16 @@ func testChanges(p *personTest) {
 	}
 }
 
+func testDuplicates(p *personTest) {
+	first := p.run(0, "did:", "enrol", "--id", "D-1", "--claim", "email=dee@corp.example", "--claim", "nickname=dee",
+		"--claim", "preferred_username=d1")
+	warning := "warning: " + first + " has the same "
+	p.run(0, warning+"email", "enrol", "--id", "D-2", "--claim", "email=Dee@Corp.example")
+	p.run(0, warning+"nickname", "update", "id:D-2", "--claim", "nickname=DEE")
+	testkit.Check(p.t, os.WriteFile(p.file("same.csv"), []byte("id,preferred_username\nD-3,D1\n"), 0o600))
+	p.run(0, "line 2: "+warning+"preferred_username", "import", p.file("same.csv"))
+}
+
 func testRanges(p *personTest) {
 	const number = "+447700900123"
 	ctx, env := p.t.Context(), p.OpOne.Env

@@ -153,6 +153,7 @@ func describeRequest(out io.Writer, r *phone.Request) {
 	default:
 		line("Purpose", cmp.Or(s.Purpose, "sign in"))
 		line("Claims", cmp.Or(strings.Join(s.Claims, ", "), "none"))
+		line("Declined", strings.Join(r.Declined, ", "))
 		line("Consent", fmt.Sprintf("for %d days", s.ConsentDays))
 	}
 	if s.OfflineAccess {
@@ -180,6 +181,8 @@ func (f *approveFlags) decide(p *prompter, r *phone.Request) (bool, error) {
 			return false, err
 		} else if !share {
 			f.choice.Declined = append(f.choice.Declined, claim)
+		} else {
+			f.choice.TurnedOn = append(f.choice.TurnedOn, claim)
 		}
 	}
 	var err error

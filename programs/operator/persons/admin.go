@@ -46,6 +46,8 @@ type EnrolResult struct {
 	Existing bool        `json:"existing,omitempty"`
 	Code     reason.Code `json:"code,omitempty"`
 	Detail   string      `json:"detail,omitempty"`
+	// Duplicates warns about the claims of the request that another subscriber has too.
+	Duplicates []person.Duplicate `json:"duplicates,omitempty"`
 }
 
 // Refusal returns the result that reports a *reason.Error.
@@ -258,7 +260,8 @@ func respond(results []person.Enrolled, err error) (*EnrolResponse, error) {
 	}
 	response := &EnrolResponse{Results: make([]EnrolResult, len(results))}
 	for i, r := range results {
-		if response.Results[i] = (EnrolResult{DID: r.DID, Existing: r.Existing}); r.Err != nil {
+		response.Results[i] = EnrolResult{DID: r.DID, Existing: r.Existing, Duplicates: r.Duplicates}
+		if r.Err != nil {
 			if _, refused := reason.CodeOf(r.Err); !refused {
 				return nil, r.Err
 			}

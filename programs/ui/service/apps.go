@@ -136,6 +136,7 @@ func appSetup(r *ui.Request, app *oidc.Client) {
 	if app.Secret != "" {
 		r.Copy(s, "Client secret", app.Secret)
 	}
+	appWarnings(r, app)
 	if len(app.Unpublished()) == 0 {
 		return
 	}
@@ -145,6 +146,18 @@ func appSetup(r *ui.Request, app *oidc.Client) {
 	for _, p := range app.Unpublished() {
 		file, _ := json.MarshalIndent(p.File, "", "  ") // It has only strings.
 		s.Copies = append(s.Copies, view.Fact{Label: view.Clean(p.URL), Value: view.Text(string(file))})
+	}
+}
+
+// appWarnings says what will not work for an app.
+func appWarnings(r *ui.Request, app *oidc.Client) {
+	if app.ExemptionHelps() {
+		s := r.Add("Nobody can sign in yet", "")
+		s.Note = r.T("If the app's site is not on the internet, change the app and mark it as an intranet app.")
+	}
+	if app.LogoutProblem != "" {
+		s := r.Add("The app will get no notice of a logout", "")
+		r.Fact(s, "Cause", view.Text(app.LogoutProblem))
 	}
 }
 
@@ -207,7 +220,10 @@ func changeApp(r *ui.Request, app *oidc.Client) error {
 	current.Operators = app.Admits // The command changes the list that is in effect.
 	r.Form("", ui.Action{Command: words("app update"), Arguments: []string{app.ID},
 		Fields: appFields(&current), Edits: true, Submit: "Save",
-		Done: result(func(r *ui.Request, app *oidc.Client) { r.Fact(appFacts(r, app), "Status", appStatus(r, app)) }),
+		Done: result(func(r *ui.Request, app *oidc.Client) {
+			r.Fact(appFacts(r, app), "Status", appStatus(r, app))
+			appWarnings(r, app)
+		}),
 		Then: back(r, itemPath(appsPath, app.ID))})
 	return nil
 }

@@ -117,6 +117,7 @@ func enrolSubscriber(r *ui.Request) error {
 			r.Fact(s, "DID", view.Mono(enrolled.DID))
 			s.Links = []view.Cell{styled(link(r, "Create a passkey link", path+"/link"), ui.Primary),
 				link(r, "Open the subscriber", path)}
+			warnOfDuplicates(r, enrolled)
 			if handle.Name == "phone" {
 				checkNumber(r, enrolled.DID)
 			}
@@ -124,6 +125,19 @@ func enrolSubscriber(r *ui.Request) error {
 	})
 	tabs(r, s, newSubscriberPath, "with=phone", "With a number", "with=id", "Without a number")
 	return nil
+}
+
+// warnOfDuplicates adds a section if another subscriber has one of the claims by which apps find accounts.
+func warnOfDuplicates(r *ui.Request, result persons.EnrolResult) {
+	if len(result.Duplicates) == 0 {
+		return
+	}
+	s := r.Add("Another subscriber has the same email address or user name", "")
+	s.Note = r.T("Apps may give both the same account. If they are different people, change one of them.")
+	for _, d := range result.Duplicates {
+		other := link(r, "Open the other subscriber", itemPath(subscribersPath, d.DID))
+		s.Facts = append(s.Facts, view.Fact{Label: view.Clean(d.Claim), Value: other})
+	}
 }
 
 func groupsField(flag, label string) ui.Field {
@@ -240,11 +254,13 @@ func changeSubscriber(r *ui.Request, p *persons.View) error {
 	a := subscriberAction(r, p, "update", "Save", ui.Field{Name: "name", Label: "Full name"}, claimsField())
 	if p.ID == "" {
 		a.Fields = append(a.Fields, numberField("new-phone", "New phone number"))
-		a.Done = func(r *ui.Request, _ *ui.Result) error {
-			checkNumber(r, p.DID)
-			return nil
-		}
 	}
+	a.Done = result(func(r *ui.Request, changed persons.EnrolResult) {
+		warnOfDuplicates(r, changed)
+		if p.ID == "" {
+			checkNumber(r, p.DID)
+		}
+	})
 	r.Form("", a)
 	return nil
 }

@@ -14,7 +14,8 @@ import (
 
 const signed = "The file now has your signature."
 
-// reviewFile shows an uploaded file. Its result offers the next step, whose command shows the file again and asks.
+// reviewFile shows an uploaded file. Its result offers the next step, whose command prints its own review and
+// asks. The style sheet then hides the first review, so that the page has only what the key is about to sign.
 func reviewFile(r *ui.Request) error {
 	r.Title = r.T("Sign a file")
 	r.Lead = r.T("An action that needs several signatures travels as a file. Each admin adds a signature and passes the file on, and anybody submits it once it is complete.")

@@ -7,8 +7,9 @@ const encode = (buffer) =>
 
 async function post(url, body) {
   const response = await fetch(url, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
-  if (!response.ok) throw new Error(`${url}: ${await response.text()}`);
-  return response.json();
+  const result = await response.json();
+  if (!response.ok) throw new Error(`${url}: ${JSON.stringify(result)}`, { cause: result.reason });
+  return result;
 }
 
 // movedOn loads a login's page again if the login is no longer waiting, and reports whether it did.
@@ -57,6 +58,11 @@ for (const button of document.querySelectorAll("[data-ceremony]")) {
       await ceremony(button.dataset.ceremony, button.dataset.url);
     } catch (error) {
       console.error(error);
+      const suspended = document.getElementById("suspended");
+      if (suspended && error.cause === "person-suspended") {
+        suspended.hidden = false;
+        return; // Another attempt would not help.
+      }
       const login = button.closest("[data-login]")?.dataset.login; // It may have expired.
       if (!login || !(await movedOn(login))) problem.hidden = button.disabled = false;
     }

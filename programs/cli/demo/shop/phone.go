@@ -17,6 +17,9 @@ type prompt struct {
 	Scanned  string // the content of the QR code that led to it, if any
 }
 
+// Ticked reports whether the box of a claim starts ticked.
+func (p *prompt) Ticked(claim string) bool { return !slices.Contains(p.Declined, claim) }
+
 // phonePage is the data of the template "phone". One page stands for the phones of all customers.
 type phonePage struct {
 	Customers []Customer
@@ -87,5 +90,5 @@ func (s *shop) decide(r *http.Request) (string, error) {
 		return slices.Contains(r.PostForm["claim"], c)
 	})
 	return "Approved.", p.Customer.Phone.Approve(r.Context(), &p.Request,
-		phone.Choice{Code: r.PostFormValue("code"), Declined: declined})
+		phone.Choice{Code: r.PostFormValue("code"), Declined: declined, TurnedOn: r.PostForm["claim"]})
 }
