@@ -119,7 +119,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.Channel = "main"
 	}
 	if cfg.HTTP == nil {
-		cfg.HTTP = &http.Client{Timeout: 60 * time.Second}
+		cfg.HTTP = &http.Client{Transport: outbound.NamedTransport(), Timeout: 60 * time.Second}
 	}
 	cfg.HTTP = outbound.WithoutRedirects(cfg.HTTP)
 	if cfg.Wait == 0 {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,12 +20,18 @@ const (
 // clockInterval is how soon Every notices that the daemon's clock has jumped.
 const clockInterval = 250 * time.Millisecond
 
+// stuckAfter is how long a step may run without progress before it counts as failing.
+const stuckAfter = time.Minute
+
+// progressKey is the key, in the context of a step, of the function that Progress calls.
+type progressKey struct{}
+
 // daemonKey is the key of the Daemon in the context of its background work.
 type daemonKey struct{}
 
 func newFailingTasks() *prometheus.GaugeVec {
 	return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "quorate_task_failing",
-		Help: "1 while the last run of a repeated task has failed."}, []string{"task"})
+		Help: "1 while the last run of a repeated task has failed, or the current one is stuck."}, []string{"task"})
 }
 
 // Every calls step at once, and again an interval after each call, until ctx ends. After a failure it retries within
@@ -35,6 +42,9 @@ func newFailingTasks() *prometheus.GaugeVec {
 //
 // In the background work of a daemon, Every reports failures in the metric quorate_task_failing. It also ends a pause
 // once that has passed on the daemon's clock, because timers stand still while a machine is suspended.
+//
+// A step also counts as failing while it has run for a minute without calling [Progress]. Every does not cancel it,
+// because it may rightly take long. The limits of its connections end a step that waits for a lost peer.
 func Every(
 	ctx context.Context, log *slog.Logger, what string, interval time.Duration, step func(context.Context) error,
 ) {
@@ -52,7 +62,7 @@ func Watch(ctx context.Context, log *slog.Logger, what string, interval time.Dur
 	var warned time.Time
 	for {
 		began, wall, seen := time.Now(), now().Round(0), version()
-		err := step(ctx)
+		err := runStep(ctx, log, what, failing, step)
 		if ctx.Err() != nil {
 			return
 		}
@@ -81,6 +91,46 @@ func Watch(ctx context.Context, log *slog.Logger, what string, interval time.Dur
 				break
 			}
 		}
+	}
+}
+
+// runStep calls step, and sets the task's metric while the step is stuck.
+func runStep(
+	ctx context.Context, log *slog.Logger, what string, failing func(float64), step func(context.Context) error,
+) error {
+	var mu sync.Mutex
+	var stuck, returned bool
+	timer := time.AfterFunc(stuckAfter, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if !returned {
+			stuck = true
+			failing(1)
+			log.Warn("cannot "+what+" in time; still waiting", "waited", stuckAfter)
+		}
+	})
+	progress := func() {
+		mu.Lock()
+		defer mu.Unlock()
+		timer.Reset(stuckAfter)
+		if stuck {
+			stuck = false
+			failing(0)
+		}
+	}
+	err := step(context.WithValue(ctx, progressKey{}, progress))
+	mu.Lock()
+	defer mu.Unlock()
+	returned = true
+	timer.Stop()
+	return err
+}
+
+// Progress tells [Every] that the step with this context is not stuck. A step that works through a queue calls it for
+// each batch, because a busy queue may never be empty. With any other context, it does nothing.
+func Progress(ctx context.Context) {
+	if progress, ok := ctx.Value(progressKey{}).(func()); ok {
+		progress()
 	}
 }
 

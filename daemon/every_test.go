@@ -83,3 +83,46 @@ func TestEveryFollowsTheDaemon(t *testing.T) {
 		wantIn(t, gather(d), `quorate_task_failing{task="renew"} 1`)
 	})
 }
+
+func TestStuckTaskShowsAsFailing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testkit.Must(New(Settings{}, Options{}))
+		defer d.Stop()
+		batches := make(chan struct{})
+		defer close(batches)
+		d.Go(func(ctx context.Context) {
+			Every(ctx, d.Log, "revoke", time.Hour, func(ctx context.Context) error {
+				for range batches {
+					Progress(ctx)
+				}
+				return nil
+			})
+		})
+		d.Start()
+		for range 2 {
+			time.Sleep(2 * time.Minute)
+			wantIn(t, gather(d), `quorate_task_failing{task="revoke"} 1`)
+			for range 3 {
+				batches <- struct{}{}
+				time.Sleep(50 * time.Second)
+				wantIn(t, gather(d), `quorate_task_failing{task="revoke"} 0`)
+			}
+		}
+	})
+}
+
+func TestStuckCheckShowsAsFailing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testkit.Must(New(Settings{}, Options{}))
+		defer d.Stop()
+		answer := make(chan struct{})
+		d.Check("module", func(context.Context) error {
+			<-answer
+			return nil
+		})
+		wantIn(t, gather(d), `quorate_ready{check="module"} 0`)
+		close(answer)
+		time.Sleep(time.Minute)
+		wantIn(t, gather(d), `quorate_ready{check="module"} 1`)
+	})
+}

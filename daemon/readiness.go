@@ -28,6 +28,8 @@ const (
 	resultLifetime = time.Second
 )
 
+var errCheckStuck = errors.New("the check does not finish")
+
 // A Report is the body of /readyz.
 type Report struct {
 	Ready  bool              `json:"ready"`
@@ -49,6 +51,7 @@ type check struct {
 	name    string
 	run     func(context.Context) error
 	warning bool
+	running atomic.Bool
 
 	mu  sync.Mutex
 	err error
@@ -114,12 +117,32 @@ func (c *check) result(stopping context.Context, maxAge time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.at) >= maxAge {
-		ctx, cancel := context.WithTimeout(stopping, checkTimeout)
-		defer cancel()
-		c.err = c.run(ctx)
+		c.err = c.await(stopping)
 		c.at = time.Now()
 	}
 	return c.err
+}
+
+// await runs the check. A check that outlasts its context fails, so that it holds up neither the probes nor the
+// metrics, and it is not started again until it has returned.
+func (c *check) await(stopping context.Context) error {
+	if c.running.Swap(true) {
+		return errCheckStuck
+	}
+	result := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(stopping, checkTimeout)
+		defer cancel()
+		err := c.run(ctx)
+		c.running.Store(false)
+		result <- err
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(checkTimeout + time.Second):
+		return errCheckStuck
+	}
 }
 
 // report runs the checks of a component concurrently, or all checks if component is "". It reports whether the

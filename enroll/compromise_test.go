@@ -125,6 +125,26 @@ func testCompromise(f *fixture) {
 	f.awaitRevoked(genuine)
 }
 
+// The database goes back to before a revocation while the service runs. The ledger still has that revocation.
+func TestStolenKeyAfterAFailover(t *testing.T) {
+	t.Parallel()
+	db := storetest.SQLite(t)
+	f := newFixtureOn(t, db)
+	identity := f.device("ACME-1")
+	stolen := f.next(identity)
+	await := func(query string) {
+		f.eventually(query, func() bool { return db.QueryRow(query).Scan(new(int)) == nil })
+	}
+	testkit.Check(t, f.Revoke(t.Context(), nil, stolen.SerialNumber, ledger.KeyCompromise))
+	await(`SELECT 1 FROM enroll_position WHERE size > (SELECT MAX(log_index) FROM enroll_requests)`)
+	_, err := db.Exec(`BEGIN; DELETE FROM enroll_compromised_keys; DELETE FROM enroll_position;
+		UPDATE enroll_requests SET revoked = 0, revoke_for = 0; COMMIT`)
+	testkit.Check(t, err)
+	await(`SELECT 1 FROM enroll_compromised_keys`)
+	_, err = f.Issue(t.Context(), f.requestFor(f.authenticate(identity), stolen.PublicKey))
+	f.wantCode("the stolen key", err, reason.KeyRevokedAsCompromised)
+}
+
 // The thief renews, and then hides the trace by revoking the stolen certificate.
 func testRevokedBeforeTheReport(f *fixture) {
 	stolen := f.next(f.device("ACME-2"))

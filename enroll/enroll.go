@@ -33,7 +33,7 @@ import (
 
 var (
 	// ErrUnavailable means that the ledger or the database cannot be reached. The client should retry later.
-	ErrUnavailable = errors.New("the ledger is unavailable; retry later")
+	ErrUnavailable = errors.New("the ledger or the database is unavailable; retry later")
 	// ErrPending means that a request is journalled, but its certificate is not published yet. The service keeps
 	// working on it, also after a restart. The caller polls with Result.
 	ErrPending = errors.New("the certificate is not published yet")

@@ -24,7 +24,6 @@ const markLive = `UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND
 
 // follow records in the journal what the mirror says about the CA's certificates.
 func (s *Service) follow(ctx context.Context) {
-	var next uint64 // log index of the first entry that this instance has not considered
 	daemon.Every(ctx, s.cfg.Logger, "record revocations", followPause, func(ctx context.Context) error {
 		if s.cfg.Mirror.AsOf().IsZero() {
 			return nil // The mirror has not reached the end of the log yet.
@@ -32,24 +31,17 @@ func (s *Service) follow(ctx context.Context) {
 		if err := s.cfg.Mirror.Once("repair the journal", func() error { return s.repairJournal(ctx) }); err != nil {
 			return err
 		}
-		return s.cfg.Mirror.Read(func(state *mirror.State) error {
-			if state.LastChange >= next {
-				if err := s.recordChanges(ctx, state); err != nil {
-					return err
-				}
-			}
-			next = state.Size
-			return nil
-		})
+		return s.cfg.Mirror.Read(func(state *mirror.State) error { return s.recordChanges(ctx, state) })
 	})
 }
 
 // recordChanges applies the revocations after the journal's position, and stores the new position in the same
-// transaction. The instances share that position, so one whose mirror is behind it has nothing to do.
+// transaction. The instances share that position, so one whose mirror is behind it has nothing to do. No instance
+// keeps the position in memory, because a restore or a failover can set it back.
 func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error {
 	var from uint64
 	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COALESCE(MAX(size), 0) FROM enroll_position`).Scan(&from)
-	if err != nil || state.Size <= from {
+	if err != nil || state.LastChange < from {
 		return err
 	}
 	var revoked []*mirror.Certificate

@@ -32,6 +32,7 @@ func drain(ctx context.Context, step func(context.Context) (int, error)) error {
 		if n, err := step(ctx); err != nil || n < store.MaxBatch {
 			return err
 		}
+		daemon.Progress(ctx)
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -81,7 +82,8 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{Daemon: d, cfg: cfg, started: d.Now(), http: &http.Client{Timeout: 30 * time.Second}}
+	g := &Gateway{Daemon: d, cfg: cfg, started: d.Now(),
+		http: &http.Client{Transport: outbound.NamedTransport(), Timeout: 30 * time.Second}}
 	g.rules.Store(new(cfg.Rules))
 	if cfg.file != "" {
 		d.Go(func(ctx context.Context) { daemon.Every(ctx, d.Log, "read the rules", rereadInterval, g.rereadRules) })
@@ -160,6 +162,7 @@ func (g *Gateway) openView() error {
 	policy.Monitor(g.Daemon)
 	g.Follows(g.source)
 	g.WatchDisk(g.cfg.Path(g.cfg.State))
+	g.Check("decisions", func(context.Context) error { return g.source.Fresh(g.Now()) })
 	g.Check("view", func(context.Context) error {
 		return cmp.Or(g.source.Fresh(g.Now()), daemon.CheckRecent(g.source.AsOf(), g.Now()))
 	})

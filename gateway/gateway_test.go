@@ -158,9 +158,13 @@ func TestForwardAuthAndHook(t *testing.T) {
 		return strings.HasPrefix(g.monitor("/readyz/view"), "503 ")
 	})
 	wantIn(t, g.monitor("/healthz"), "200 ")
+	wantIn(t, g.monitor("/readyz/decisions"), "200 ")
 	wantIn(t, g.ask(b.DER), "200")
 	g.ahead.Store(int64(2 * time.Hour))
 	wantIn(t, g.ask(b.DER), "503 stale")
+	testkit.Eventually(t, "a balancer drops it", func() bool {
+		return strings.HasPrefix(g.monitor("/readyz/decisions"), "503 ")
+	})
 }
 
 func writePEM(t *testing.T, certs ...*x509.Certificate) string {

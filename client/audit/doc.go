@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -61,7 +62,7 @@ func (cfg *Config) complete() error {
 		cfg.Channel = "main"
 	}
 	if cfg.HTTP == nil {
-		cfg.HTTP = &http.Client{Timeout: 20 * time.Second}
+		cfg.HTTP = &http.Client{Transport: outbound.NamedTransport(), Timeout: 20 * time.Second}
 	}
 	for d, n := range map[*time.Duration]time.Duration{
 		&cfg.MaxAge: 10 * time.Minute,

@@ -77,7 +77,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, reason.New(reason.ClassicalOnly, "OCSP responses carry classical proofs; use package client")
 	}
 	if cfg.HTTP == nil {
-		cfg.HTTP = &http.Client{Timeout: 10 * time.Second}
+		cfg.HTTP = &http.Client{Transport: outbound.NamedTransport(), Timeout: 10 * time.Second}
 	}
 	if cfg.Channel == "" {
 		cfg.Channel = "main"

@@ -87,7 +87,8 @@ type Config struct {
 	// AdmitChange, if it is not nil, may refuse a route that changes something.
 	AdmitChange func(Route) error
 	// Exclusive runs f while no other instance runs a function under the same name. Only a [Guard] needs it.
-	Exclusive func(ctx context.Context, name string, f func() error) error
+	// The context of f ends if the lock is lost.
+	Exclusive func(ctx context.Context, name string, f func(context.Context) error) error
 	Log       *slog.Logger
 	// Title and OpenAPIPath name the description of an API other than that of quorate serve.
 	Title, OpenAPIPath string

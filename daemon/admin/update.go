@@ -38,7 +38,7 @@ func Guard[In, Out any](
 		mu.Lock()
 		defer mu.Unlock()
 		c := ctx.Value(callKey{}).(*call)
-		err = c.api.cfg.Exclusive(ctx, c.event.Action, func() (err error) {
+		err = c.api.cfg.Exclusive(ctx, c.event.Action, func(ctx context.Context) (err error) {
 			if c.unchanged != "" {
 				settings, err := current(ctx, in)
 				if err != nil {

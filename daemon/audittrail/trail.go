@@ -150,7 +150,7 @@ func (t *Trail) abandon() {
 func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	t.appending.Lock()
 	defer t.appending.Unlock()
-	ctx := context.WithoutCancel(tx.Context()) // The transaction ends with its context.
+	ctx := tx.StatementContext()
 	old := t.newest()
 	records := link(old, events, time.UnixMilli(t.cfg.Now().UnixMilli()))
 	head := records[len(records)-1]

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"modernc.org/sqlite"
 )
@@ -19,6 +20,8 @@ type DB struct {
 	*sql.DB
 	// Readers runs the queries that change nothing. For PostgreSQL, it is the same pool as DB.
 	Readers *sql.DB
+	// Disconnect closes the sockets to a database server at once. It is nil for SQLite.
+	Disconnect func()
 
 	scrubbed atomic.Bool // the last call of Scrub has succeeded
 }
@@ -48,4 +51,14 @@ func (db *DB) QueryRowContext(ctx context.Context, query string, args ...any) *s
 }
 
 // Close closes all connections. The writer is last, because the last one moves the write-ahead log into the file.
-func (db *DB) Close() error { return errors.Join(db.Readers.Close(), db.DB.Close()) }
+func (db *DB) Close() error {
+	if db.Disconnect == nil {
+		return errors.Join(db.Readers.Close(), db.DB.Close())
+	}
+	// The driver takes leave on one connection after the other, and would wait for a silent server on each.
+	timer := time.AfterFunc(time.Second, db.Disconnect)
+	defer timer.Stop()
+	defer db.Disconnect()
+	_ = db.DB.Close() // The server has every commit, so a broken connection loses nothing.
+	return nil
+}

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
+
+	"modernc.org/sqlite"
 )
 
 // A Tx is a transaction whose methods Exec, Row and QueryContext prepare each statement only once.
@@ -12,10 +15,11 @@ type Tx struct {
 	// Committer, if it is set, ends the transaction once everything else in it has succeeded.
 	Committer Committer
 
-	ctx      context.Context
-	prepared map[string]*sql.Stmt // closed with the transaction
-	shared   *Statements          // may be nil
-	err      error                // the first failure of Exec
+	ctx          context.Context
+	statementCtx context.Context
+	prepared     map[string]*sql.Stmt // closed with the transaction
+	shared       *Statements          // may be nil
+	err          error                // the first failure of Exec
 }
 
 // A Committer adds the last statements to a transaction, commits it, and so learns the outcome.
@@ -26,6 +30,7 @@ type Committer interface {
 // A Beginner is a DB or an sql.DB.
 type Beginner interface {
 	BeginTx(context.Context, *sql.TxOptions) (*sql.Tx, error)
+	Driver() driver.Driver
 }
 
 // Transact runs f in a transaction. It commits unless f or one of its calls of Tx.Exec has failed.
@@ -35,7 +40,10 @@ func Transact(ctx context.Context, db Beginner, f func(*Tx) error) error {
 		return err
 	}
 	defer begun.Rollback()
-	tx := &Tx{Tx: begun, ctx: ctx, prepared: map[string]*sql.Stmt{}}
+	tx := &Tx{Tx: begun, ctx: ctx, statementCtx: ctx, prepared: map[string]*sql.Stmt{}}
+	if _, local := db.Driver().(*sqlite.Driver); local {
+		tx.statementCtx = context.WithoutCancel(ctx)
+	}
 	if err := f(tx); err != nil {
 		return err
 	}
@@ -50,6 +58,11 @@ func Transact(ctx context.Context, db Beginner, f func(*Tx) error) error {
 
 // Context returns the context that was given to Transact.
 func (t *Tx) Context() context.Context { return t.ctx }
+
+// StatementContext returns the context for a short statement. With PostgreSQL, that is the transaction's context,
+// because any statement may wait for a lock or for the network. With SQLite it never ends, because watching it would
+// cost a goroutine for each statement. The transaction still ends with its own context.
+func (t *Tx) StatementContext() context.Context { return t.statementCtx }
 
 // Err returns the first failure of a statement, or nil.
 func (t *Tx) Err() error { return t.err }
@@ -81,8 +94,7 @@ func (t *Tx) Exec(query string, args ...any) (n int64, err error) {
 		stmt, t.err = t.prepare(query)
 	}
 	if t.err == nil {
-		// The transaction ends with its context. Watching the context here too would cost a goroutine for each call.
-		n, t.err = Affected(stmt.ExecContext(context.WithoutCancel(t.ctx), args...))
+		n, t.err = Affected(stmt.ExecContext(t.statementCtx, args...))
 	}
 	return n, t.err
 }
@@ -100,7 +112,7 @@ func (t *Tx) Row(query string, args []any, into ...any) (found bool, err error) 
 		stmt, t.err = t.prepare(query)
 	}
 	if t.err == nil {
-		found, t.err = Found(stmt.QueryRowContext(context.WithoutCancel(t.ctx), args...), into...)
+		found, t.err = Found(stmt.QueryRowContext(t.statementCtx, args...), into...)
 	}
 	return found, t.err
 }

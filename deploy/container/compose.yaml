@@ -9,6 +9,7 @@ x-node: &node
   cap_drop: [ALL]
   volumes: ["data:/data"]
 
+# A node is healthy while it can write. Compose only shows that: it neither restarts a node for it nor closes its port.
 x-probe: &probe {interval: 10s, timeout: 10s, start_period: 1m}
 
 services:

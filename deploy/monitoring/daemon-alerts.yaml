@@ -10,7 +10,7 @@ groups:
           summary: The monitor of {{ $labels.job }} at {{ $labels.instance }} does not answer
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedown
       - alert: QuorateNotReady
-        expr: quorate_ready{check!~"database|service_key|contract_rights|issuance|contracts|root_crl|restore|round"} == 0
+        expr: quorate_ready{check!~"database|service_key|contract_rights|issuance|contracts|root_crl|restore|round|decisions"} == 0
         for: 2m
         annotations:
           summary: "The check {{ $labels.check }} fails at {{ $labels.instance }}"

@@ -78,6 +78,24 @@ func TestChartsRender(t *testing.T) {
 		}
 	}
 
+	for _, tt := range []struct{ machine, flags, probe string }{
+		{"member", "", "/readyz/ocsp"},
+		{"replica", "", "/readyz/ocsp"},
+		{"corp", "", "/readyz/crl"},
+		{"op-one", "", "/readyz/crl"},
+		{"op-one", "--set config.disabled[0]=crl", "/readyz/ocsp"},
+		{"op-one", "--set config.disabled[0]=crl,config.disabled[1]=ocsp", "/readyz/database"},
+		{"gateway", "", "/readyz/decisions"},
+	} {
+		objects, err := render(tt.machine, tt.flags)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(objects, "readinessProbe: {httpGet: {path: "+tt.probe+",") {
+			t.Errorf("%s %s: the readiness probe is not %s", tt.machine, tt.flags, tt.probe)
+		}
+	}
+
 	for _, tt := range []struct{ machine, values, want string }{
 		{"member", "config.node=null", "set config to the content of quorate.json"},
 		{"member", "replicas=2", "replicas must be 1"},

@@ -283,6 +283,19 @@ func TestCRLKeepsItsDateWithoutDatabase(t *testing.T) {
 	}
 }
 
+// A restored database reaches the same revision again with another revocation.
+func TestCRLAfterARestore(t *testing.T) {
+	f := newFixture(t, storetest.SQLite(t))
+	tracker := f.NewTracker(IssuerKey(f.ca.cert), &ledgerState{AsOf: start()})
+	f.add(f.ca.revocation("1", 1, 0))
+	testkit.Check(t, tracker.Refresh())
+	_, err := f.db.Exec(`UPDATE imported_revocations SET serial = '2'; UPDATE audit_state SET accepted = 7`)
+	testkit.Check(t, err)
+	if got := testkit.Must(tracker.State()).Imported.Entries; len(got) != 1 || got[0].Serial.Int64() != 2 {
+		t.Errorf("got the entries %+v, want only the serial number 2", got)
+	}
+}
+
 func testSearch(f *fixture) {
 	ordered := Item{Certificate: &Certificate{DER: f.ca.sign(3), Account: "a"}}
 	early := func(c *x509.Certificate) { c.NotAfter = start() }

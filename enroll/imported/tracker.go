@@ -24,6 +24,7 @@ type Tracker struct {
 
 	mu       sync.Mutex
 	revision int64
+	accepted int64         // identifies the last accepted restore
 	imported *crl.Imported // nil if the issuer has no imported revocation and no CRL number
 	read     time.Time     // when the database last confirmed imported; zero before the first time
 	failed   time.Time
@@ -75,23 +76,25 @@ func (t *Tracker) refresh() {
 }
 
 // load reads the issuer's revocations if any issuer's have changed. It reads the revision first, so that the
-// revocations are at least as new.
+// revocations are at least as new. It also reads them after a restore, because the database then counts the same
+// revisions again for other changes.
 func (t *Tracker) load() error {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
-	var revision int64
+	var revision, accepted int64
 	var last string
-	err := t.store.reads.QueryRowContext(ctx, `SELECT revision,
+	err := t.store.reads.QueryRowContext(ctx, `SELECT revision, (SELECT accepted FROM audit_state),
 		COALESCE((SELECT number FROM imported_crls WHERE issuer = $1), '') FROM imported_revision`,
-		t.issuer).Scan(&revision, &last)
-	if err != nil || revision == t.revision {
+		t.issuer).Scan(&revision, &accepted, &last)
+	if err != nil || revision == t.revision && accepted == t.accepted {
 		return err
 	}
 	entries, err := t.entries()
 	if err != nil {
 		return err
 	}
-	if t.revision, t.imported = revision, nil; len(entries) > 0 || last != "" {
+	t.revision, t.accepted, t.imported = revision, accepted, nil
+	if len(entries) > 0 || last != "" {
 		number := big.NewInt(revision)
 		if before, ok := parseHex(last); ok {
 			number.Add(number, before)

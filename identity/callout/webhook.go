@@ -219,6 +219,7 @@ func (c *Client) Deliveries(ctx context.Context, after string, limit int) ([]Del
 func (w *Webhook) Deliver(ctx context.Context, lane Lane, confirm Confirm) error {
 	var counted time.Time
 	for {
+		daemon.Progress(ctx)
 		now := w.cfg.Now()
 		due, err := store.Collect(ctx, w.reads, (*Delivery).columns,
 			selectDeliveries+`lane = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,

@@ -197,6 +197,9 @@ func (s *Service) ask(ctx context.Context, own membership, source string, inputs
 	if a.list, a.outputs, a.err = s.exchange(ctx, own, source, inputs); isCode(a.err, reason.MatchKeyRotated) {
 		a.list, a.outputs, a.err = s.exchange(ctx, own, source, inputs)
 	}
+	if a.err != nil && !errors.Is(a.err, context.Canceled) && s.cfg.OnFailure != nil {
+		s.cfg.OnFailure(source)
+	}
 	return a
 }
 

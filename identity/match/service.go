@@ -61,6 +61,8 @@ type Config struct {
 	Root func() *x509.Certificate
 	// Outbound says where the other operators' URLs may lead.
 	Outbound outbound.Policy
+	// OnFailure, which may be nil, is called with the name of another operator after a request to it has failed.
+	OnFailure func(operator string)
 	// MaxEntries limits the list of each other operator, which stays in memory. The default is 4,000,000, or 96 MB.
 	MaxEntries int64
 	Logger     *slog.Logger     // may be nil

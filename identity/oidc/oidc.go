@@ -121,6 +121,8 @@ type Config struct {
 	Sites *http.Client
 	// Roots verifies the servers of apps and of other operators. The default is the system's roots.
 	Roots *x509.CertPool
+	// OnFailure, which may be nil, is called with the name of another operator after a request to it has failed.
+	OnFailure func(operator string)
 
 	Trail    *audittrail.Trail // records every login; may be nil
 	Outbound outbound.Policy   // where the back channel to other operators may lead

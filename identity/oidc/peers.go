@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -121,6 +122,9 @@ func (p *peers) askHome(
 		return err
 	} else if err != nil {
 		p.cfg.Logger.Warn("a home operator does not answer", "home", name, "error", err)
+		if !errors.Is(err, context.Canceled) && p.cfg.OnFailure != nil {
+			p.cfg.OnFailure(name)
+		}
 		return reason.New(reason.HomeUnavailable, "%s", name)
 	}
 	from, err := p.open(q.response, sealed, response)

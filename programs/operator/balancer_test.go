@@ -34,6 +34,7 @@ import (
 type balancer struct {
 	t          *testing.T
 	url, stats string // url stands for the port of plain HTTP
+	https      string
 }
 
 // startBalancer runs a guide's haproxy.cfg with free ports, after replacing each old string with its new one.
@@ -50,7 +51,8 @@ func startBalancer(t *testing.T, guide string, oldnew ...string) balancer {
 	cmd.Stderr = t.Output()
 	testkit.Check(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	return balancer{t, "http://" + free[0], "http://" + free[3] + "/;csv"}
+	return balancer{t, "http://" + free[0], "http://" + free[3] + "/;csv",
+		"https://" + strings.Replace(free[1], "127.0.0.1", "localhost", 1)}
 }
 
 // await waits until HAProxy has given a server, named like "ocsp,one", the state "UP" or "DOWN" after a probe.
@@ -120,7 +122,17 @@ func TestBalancers(t *testing.T) {
 	_, monitor, _ := net.SplitHostPort(s.MonitorAddr.String())
 	service := startBalancer(t, "operator", "port 8449", "port "+monitor,
 		"instance-1.example:8442", cfg.HTTP.Listen, "instance-2.example:8442", cfg.HTTP.Listen,
+		"instance-1.example:8443", cfg.HTTPS.Listen, "instance-2.example:8443", cfg.HTTPS.Listen,
 		"instance-1.example", "127.0.0.1", "instance-2.example", "127.0.0.1")
+	service.await("enrolment,one", "DOWN")
+	service.await("enrolment,two", "DOWN")
+	service.await("https,one", "DOWN")
+	service.await("https,two", "DOWN")
+	service.await("https-without-enrolment,one", "UP")
+	if status, body := read(op.HTTP.Get(service.https + "/ca/root.pem")); status != http.StatusOK {
+		t.Errorf("without a quorum, the root certificate by HTTPS: %d %s", status, body)
+	}
+	op.HTTP.CloseIdleConnections()
 	nodes.await("ocsp,one", "DOWN")
 	for name, b := range map[string]balancer{"nodes": nodes, "service": service} {
 		b.await("ocsp,two", "UP")
@@ -133,7 +145,8 @@ func TestBalancers(t *testing.T) {
 	for name, b := range map[string]balancer{"nodes": nodes, "service": service} {
 		b.await("ocsp,one", "DOWN")
 		b.await("ocsp,two", "DOWN")
-		if status, _ := ask(b); status != http.StatusServiceUnavailable {
+		// A service still gets the requests, because it answers for imported certificates without a node.
+		if status, good := ask(b); good || name == "nodes" && status != http.StatusServiceUnavailable {
 			t.Errorf("the balancer still asks the stale %s: status %d", name, status)
 		}
 	}
@@ -143,5 +156,38 @@ func TestBalancers(t *testing.T) {
 	}
 	if _, body := read(http.Get(readyz + "/ledger")); !strings.Contains(body, missing) {
 		t.Errorf("the service does not name the member: %s", body)
+	}
+}
+
+// TestBalancerAvoidsAnInstanceWithoutDatabase checks that one healthy instance is enough for CMP and SCEP. The service
+// of op-two plays the broken instance.
+func TestBalancerAvoidsAnInstanceWithoutDatabase(t *testing.T) {
+	testtier.Peer(t, "haproxy")
+	t.Parallel()
+	n := operatorstest.StartOn(t, devnettest.Start(t, 1), func(cfg *operator.Config) {
+		cfg.Monitor, cfg.TrustedProxies = "127.0.0.1:0", map[string]string{"127.0.0.1": "proxy-protocol"}
+	})
+	device := n.Deliver(t, "ACME-1", n.OpOne)
+	testkit.Check(t, n.OpTwo.Env.DB.Close())
+	server := func(op operatorstest.Operator) string {
+		_, monitor, _ := net.SplitHostPort(op.MonitorAddr.String())
+		return op.Config.HTTP.Listen + " port " + monitor
+	}
+	b := startBalancer(t, "operator", "instance-1.example:8442", server(n.OpOne),
+		"instance-2.example:8442", server(n.OpTwo),
+		"instance-1.example", "127.0.0.1", "instance-2.example", "127.0.0.1")
+	b.await("enrolment,one", "UP")
+	b.await("enrolment,two", "DOWN")
+	b.await("crl,two", "UP")
+	identity := testkit.Must(x509.ParseCertificate(device.DER))
+	enrolment := &cmp.Client{URL: b.url + cmp.Path, Roots: n.OpOne.Roots}
+	for range 2 {
+		_, err := enrolment.Enroll(t.Context(), identity, device.Key, device.Key)
+		testkit.Check(t, err)
+	}
+	for range 2 {
+		if status, body := read(http.Get(b.url + "/scep?operation=GetCACert")); status != http.StatusOK {
+			t.Errorf("SCEP: %d %s", status, body)
+		}
 	}
 }

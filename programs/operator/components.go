@@ -29,7 +29,7 @@ type namedComponent struct {
 // ca can use the CAs' keys.
 func components(ca *issuingCAs) []namedComponent {
 	subscribers, login := new(persons.Component), new(signin.Component)
-	issuing := []string{"ledger", "database", "issuers", "ca_signer", "service_key", "service_signer"}
+	issuing := []string{"ledger", "quorum", "database", "issuers", "ca_signer", "service_key", "service_signer"}
 	identity := []string{"ledger", "database", "persons"}
 	return []namedComponent{
 		{"certificates", ca.mountCertificates, nil},

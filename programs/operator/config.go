@@ -152,7 +152,7 @@ func (c *Config) CheckFiles(now func() time.Time) error {
 	if _, _, err := adminCertificate(c); err != nil {
 		return err
 	}
-	if err := c.checkSecretKey(); err != nil {
+	if err := c.checkDatabase(); err != nil {
 		return err
 	}
 	return errors.Join(c.Settings.CheckFiles(),

@@ -50,6 +50,14 @@ func (m meteredIssuer) Issue(ctx context.Context, req enroll.Request) (*enroll.I
 	return issued, err
 }
 
+// countOperatorFailures returns the function for component.Env.OperatorFailed.
+func countOperatorFailures(registry prometheus.Registerer) func(operator string) {
+	failures := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_service_operator_failures_total",
+		Help: "Requests to another operator's service that failed."}, []string{"operator"})
+	registry.MustRegister(failures)
+	return func(operator string) { failures.WithLabelValues(operator).Inc() }
+}
+
 // checkQuorum names the unreachable members if every node that answers lacks a quorum. It passes if no node answers,
 // because the check "ledger" covers that.
 func checkQuorum(ctx context.Context, nodes *client.Client) (fault error) {

@@ -101,8 +101,8 @@ func RemoveSecretKeys(ctx context.Context, cfg *Config) (ids []string, err error
 	return ids, err
 }
 
-// checkSecretKey checks that the key file fits the database. It changes neither.
-func (c *Config) checkSecretKey() error {
+// checkDatabase checks that this build and the key file fit the database. It changes nothing.
+func (c *Config) checkDatabase() error {
 	cfg := secrets.Config{File: c.Path(c.SecretKey)}
 	if _, err := os.Stat(c.databaseSource()); strings.Contains(c.Database, "://") || !errors.Is(err, fs.ErrNotExist) {
 		if cfg.DB, err = servicedb.Connect(c.databaseSource()); err != nil {
@@ -112,6 +112,11 @@ func (c *Config) checkSecretKey() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+	if cfg.DB != nil {
+		if err := servicedb.CheckVersion(ctx, cfg.DB); err != nil {
+			return fmt.Errorf("database: %w", err)
+		}
+	}
 	if err := secrets.Verify(ctx, cfg); err != nil {
 		return fmt.Errorf("secret_key: %w", err)
 	}

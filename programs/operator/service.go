@@ -32,6 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Service is a running service. Stopping it lets the requests in progress finish, ends the background work and closes
@@ -81,6 +82,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
 		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}
+	s.Env.OperatorFailed = countOperatorFailures(s.Metrics)
 	// Each step fills in the parts of s.Env that the later ones use, so their order matters.
 	if err := s.connect(ctx, cfg); err != nil {
 		return err
@@ -166,7 +168,11 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	})
 	s.Warning("quorum", func(ctx context.Context) error { return checkQuorum(ctx, env.Ledger) })
 
-	if env.DB, err = servicedb.Open(ctx, cfg.databaseSource()); err != nil {
+	env.DB, err = servicedb.Open(ctx, cfg.databaseSource())
+	if code, _ := reason.CodeOf(err); code == reason.DatabaseTooNew {
+		return input.Usage(err) // A supervisor must not start this build again.
+	}
+	if err != nil {
 		return err
 	}
 	s.OnClose(env.DB.Close)
@@ -183,8 +189,8 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return err
 	}
 	s.Check("database", func(ctx context.Context) error {
-		if env.DB.PingContext(ctx) != nil {
-			return errors.New("the database does not answer") // The cause may name a user or a host.
+		if err := servicedb.Ready(ctx, env.DB); err != nil {
+			return err
 		}
 		if env.Secrets.Check(ctx) != nil {
 			return errors.New("this instance lacks the key for the database's secrets; see quorate serve --check")
@@ -259,7 +265,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 }
 
 func newNodeClient(timeout time.Duration, dial Dialer) *http.Client {
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport := outbound.NamedTransport().Clone()
 	if dial != nil {
 		transport.DialContext = dial
 	}

@@ -34,7 +34,8 @@ type Moved struct {
 // It streams the rows, and uses one transaction, so a failure leaves the target empty. It locks the original meanwhile,
 // and does not change it.
 //
-// Move fails with reason.DatabaseInUse or reason.DatabaseNotMoved. No error contains the URL's password.
+// Move fails with reason.DatabaseInUse, reason.DatabaseTooNew or reason.DatabaseNotMoved. No error contains the
+// URL's password.
 func Move(ctx context.Context, path, to string) (Moved, error) {
 	return move(ctx, path, to, migrations)
 }
@@ -49,6 +50,9 @@ func move(ctx context.Context, path, to string, schema fs.FS) (moved Moved, err 
 		return moved, reason.New(reason.DatabaseNotMoved, "%v", err)
 	}
 	err = exclusively(ctx, path, func(from *sql.DB) (err error) {
+		if err := CheckVersion(ctx, &store.DB{DB: from, Readers: from}); err != nil {
+			return err
+		}
 		db := stdlib.OpenDB(*target)
 		defer db.Close()
 		moved, err = fill(ctx, db, from, schema)

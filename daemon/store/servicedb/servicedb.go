@@ -20,9 +20,7 @@ import (
 	"strings"
 	"testing/fstest"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 	"github.com/pressly/goose/v3"
-	"github.com/pressly/goose/v3/lock"
 	"modernc.org/sqlite"
 
 	"github.com/quorate-pki/quorate/daemon/store"
@@ -35,29 +33,31 @@ const sqliteReaders = 4
 var migrations embed.FS
 
 // Open opens a database and applies the migrations that it lacks. The source is a postgres:// URL or the path of an
-// SQLite file, which is created with mode 0600.
+// SQLite file, which is created with mode 0600. Open fails with reason.DatabaseTooNew if a newer release has migrated
+// the database.
 func Open(ctx context.Context, source string) (*store.DB, error) {
 	db, err := Connect(source)
 	if err != nil {
 		return nil, err
 	}
-	dialect := goose.DialectSQLite3
 	if IsPostgres(source) {
-		dialect = goose.DialectPostgres
+		err = migratePostgres(ctx, source)
+	} else {
+		err = migrate(ctx, db, goose.DialectSQLite3, migrations)
 	}
-	if err := migrate(ctx, db.DB, dialect); err != nil {
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("preparing the database: %w", err), db.Close())
 	}
 	return db, nil
 }
 
 // Connect is like Open, but leaves the schema as it is.
-func Connect(source string) (*store.DB, error) {
-	open := openSQLite
+func Connect(source string) (db *store.DB, err error) {
 	if IsPostgres(source) {
-		open = openPostgres
+		db, err = openPostgres(source, lockTimeout)
+	} else {
+		db, err = openSQLite(source)
 	}
-	db, err := open(source)
 	if err != nil {
 		return nil, fmt.Errorf("opening the database: %w", err)
 	}
@@ -67,26 +67,6 @@ func Connect(source string) (*store.DB, error) {
 // IsPostgres reports whether a source names a PostgreSQL database.
 func IsPostgres(source string) bool {
 	return strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://")
-}
-
-// Exclusive returns a function that runs f while no other instance runs one under the same name. f uses the database as
-// usual. The function does not exclude callers in the same process, and each caller occupies a connection, so they
-// should share a mutex.
-func Exclusive(db *store.DB) func(ctx context.Context, name string, f func() error) error {
-	return func(ctx context.Context, name string, f func() error) error {
-		if db.IsSQLite() {
-			return f()
-		}
-		tx, err := db.BeginTx(ctx, nil)
-		if err == nil {
-			defer tx.Rollback() // That releases the lock, and so does the end of the process.
-			_, err = tx.ExecContext(ctx, `SELECT pg_advisory_xact_lock(hashtext($1))`, name)
-		}
-		if err != nil {
-			return fmt.Errorf("waiting for the lock %s: %w", name, err)
-		}
-		return f()
-	}
 }
 
 func openSQLite(path string) (*store.DB, error) {
@@ -121,31 +101,28 @@ func sqlitePool(path string, connections int, options string) (*sql.DB, error) {
 	return db, nil
 }
 
-func openPostgres(source string) (*store.DB, error) {
-	db, err := sql.Open("pgx", source)
+// migratePostgres migrates under a lock, because several instances may start at once. It has connections of its own,
+// because a migration may have to wait long for a table, for example until pg_dump has finished.
+func migratePostgres(ctx context.Context, source string) error {
+	db, err := openPostgres(source, noLockTimeout)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	db.SetMaxOpenConns(16)
-	db.SetMaxIdleConns(16)
-	return &store.DB{DB: db, Readers: db}, nil
+	defer db.Close()
+	return Exclusive(db)(ctx, "migrations", func(ctx context.Context) error {
+		return migrate(ctx, db, goose.DialectPostgres, forPostgres(migrations))
+	})
 }
 
-func migrate(ctx context.Context, db *sql.DB, dialect goose.Dialect) error {
-	var schema fs.FS = migrations
-	options := []goose.ProviderOption{goose.WithDisableGlobalRegistry(true)}
-	if dialect == goose.DialectPostgres { // Several instances may start at once.
-		locker, err := lock.NewPostgresSessionLocker(lock.WithLockTimeout(1, 300))
-		if err != nil {
-			return err
-		}
-		schema, options = forPostgres(schema), append(options, goose.WithSessionLocker(locker))
+func migrate(ctx context.Context, db *store.DB, dialect goose.Dialect, schema fs.FS) error {
+	if err := CheckVersion(ctx, db); err != nil {
+		return err
 	}
 	files, err := fs.Sub(schema, "migrations")
 	if err != nil {
 		return err
 	}
-	provider, err := goose.NewProvider(dialect, db, files, options...)
+	provider, err := goose.NewProvider(dialect, db.DB, files, goose.WithDisableGlobalRegistry(true))
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,8 @@ type Env struct {
 	Trail *audittrail.Trail
 	// Outbound is the policy for URLs that another party chose.
 	Outbound outbound.Policy
+	// OperatorFailed counts a failed request to another operator, whose short name must come from the ledger.
+	OperatorFailed func(operator string)
 	// Dir is the directory of the configuration file. A component must not write to it.
 	Dir string
 	// Settings is the JSON of the component's section under "components" in the configuration, or nil.

@@ -56,6 +56,7 @@ func Mount(subscribers *persons.Component) component.Mount {
 			URL:        env.URL,
 			Root:       root,
 			Outbound:   env.Outbound,
+			OnFailure:  env.OperatorFailed,
 			MaxEntries: int64(settings.MaxEntries),
 			Logger:     env.Logger,
 			Now:        env.Now,

@@ -132,6 +132,7 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 			Ledger:        subscribers.Ledger,
 			Directory:     dir,
 			Outbound:      env.Outbound,
+			OnFailure:     env.OperatorFailed,
 			Roots:         withSystemRoots(env.Issuer.Trust().Certificates),
 			MaxUnapproved: int(s.MaxUnapproved),
 			Phones: oidc.Phones{

@@ -10,7 +10,7 @@ Each template takes a dictionary that describes a daemon:
   claim    the claim of its volume, if the StatefulSet does not create one for each pod
   backups  the claim of a second volume, which the pod has at /backups; a second container then runs schedule.sh
   links    the directory that gets a link to each file of the Secret, by default the configuration's
-  ready    the path of the readiness probe, by default /readyz
+  ready    the path of the readiness probe
   shell    true if the pod has no daemon to probe or to back up
 
 The configuration's directory is the volume, /var/lib/quorate.

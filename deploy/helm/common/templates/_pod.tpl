@@ -49,7 +49,7 @@ containers:
     # Only /healthz can restart the pod. It answers while a node waits for a quorum, or a candidate for its vote.
     startupProbe: {httpGet: {path: /healthz, port: monitor}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 720}
     livenessProbe: {httpGet: {path: /healthz, port: monitor}, timeoutSeconds: 5, failureThreshold: 6}
-    readinessProbe: {httpGet: {path: {{ .ready | default "/readyz" }}, port: monitor}, timeoutSeconds: 5}
+    readinessProbe: {httpGet: {path: {{ .ready }}, port: monitor}, timeoutSeconds: 5}
     {{- end }}
   {{- if and .backups (not .shell) }}
   # No other pod can mount the daemon's volume, so the backups run here and not in a CronJob.

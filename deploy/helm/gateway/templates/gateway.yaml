@@ -15,7 +15,7 @@
 {{- if not $ports }}{{ fail "set config.tls_proxies or config.forward_auth" }}{{ end }}
 
 {{- $gateway := dict "root" . "name" .Release.Name "config" $config "file" "gateway.json" "replicas" .Values.replicas
-  "command" (list "/usr/bin/quorate" "gateway" "--config" "gateway.json") }}
+  "command" (list "/usr/bin/quorate" "gateway" "--config" "gateway.json") "ready" "/readyz/decisions" }}
 {{- include "quorate.configMap" $gateway }}
 ---
 {{ include "quorate.service" (merge (dict "ports" $ports "spec" .Values.service) $gateway) }}

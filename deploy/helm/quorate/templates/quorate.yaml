@@ -4,9 +4,14 @@
 {{- /* The objects are named after the organisation, so Helm refuses a second release for it in the same namespace. */}}
 {{- $owner := coalesce (dig "node" "member" "" $config) (dig "organisation" "name" "" $config) .Release.Name }}
 {{- $name := print "quorate-" $owner | trimSuffix "-" }}
-{{- /* A pod stays ready while its CRLs and OCSP answers are valid, even if it cannot write. */}}
+{{- /* One probe covers all ports, so it asks for what lasts longest: a service's CRLs, or else OCSP answers. */}}
+{{- $ready := "/readyz/ocsp" }}
+{{- $disabled := $config.disabled | default list }}
+{{- if and $config.database (not (has "crl" $disabled)) }}{{ $ready = "/readyz/crl" }}
+{{- else if has "ocsp" $disabled }}{{ $ready = "/readyz/database" }}
+{{- end }}
 {{- $daemon := dict "root" . "name" $name "config" $config "file" "quorate.json" "replicas" .Values.replicas
-  "command" (list "/usr/bin/quorate" "serve" "--config" "quorate.json") "ready" "/readyz/ocsp" }}
+  "command" (list "/usr/bin/quorate" "serve" "--config" "quorate.json") "ready" $ready }}
 {{- $spec := deepCopy .Values.service }}
 
 {{- if and (not $config.node) (regexMatch "^postgres(ql)?://" ($config.database | default "")) }}
