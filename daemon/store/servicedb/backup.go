@@ -56,10 +56,7 @@ func Check(ctx context.Context, path string) error {
 // Read calls use with an existing database, which use must not change. Unlike [Connect], it creates no database.
 func Read(source string, use func(*sql.DB) error) error {
 	if IsPostgres(source) {
-		db, err := openPostgres(source, lockTimeout)
-		if err != nil {
-			return err
-		}
+		db := openPostgres(source, lockTimeout)
 		return errors.Join(use(db.DB), db.Close())
 	}
 	if _, err := os.Stat(source); err != nil {

@@ -45,16 +45,17 @@ const setLimits = `SELECT set_config(name, value, false) FROM (VALUES
 // errSilent is the error of a connection that the service has given up.
 var errSilent = errors.New("the database does not answer on this connection")
 
-// openPostgres returns a pool whose statements wait for a lock for at most lockWait, a value of lock_timeout.
-func openPostgres(source, lockWait string) (*store.DB, error) {
+// configure sets up one connection. Each reads the URL again, because the password file and the certificates that it
+// names may have changed.
+func configure(watched *pgx.ConnConfig, source string) error {
 	plain, err := pgx.ParseConfig(source)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if plain.ConnectTimeout == 0 {
 		plain.ConnectTimeout = defaultPatience
 	}
-	watched := plain.Copy()
+	*watched = *plain.Copy()
 	watched.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := plain.DialFunc(ctx, network, address)
 		if err != nil {
@@ -66,9 +67,14 @@ func openPostgres(source, lockWait string) (*store.DB, error) {
 	watched.OnPgError = func(conn *pgconn.PgConn, err *pgconn.PgError) (keep bool) {
 		return err.Code != readOnlyTransaction && plain.OnPgError(conn, err)
 	}
+	return nil
+}
 
+// openPostgres returns a pool whose statements wait for a lock for at most lockWait, a value of lock_timeout.
+func openPostgres(source, lockWait string) *store.DB {
 	connected, disconnect := context.WithCancel(context.Background())
-	db := stdlib.OpenDB(*watched, stdlib.OptionAfterConnect(func(ctx context.Context, conn *pgx.Conn) error {
+	before := func(_ context.Context, cfg *pgx.ConnConfig) error { return configure(cfg, source) }
+	after := func(ctx context.Context, conn *pgx.Conn) error {
 		s := socketOf(conn)
 		if err := s.startSession(ctx, conn, lockWait); err != nil {
 			_ = s.Close() // The driver would leave it open.
@@ -76,11 +82,12 @@ func openPostgres(source, lockWait string) (*store.DB, error) {
 		}
 		go s.watch(connected, conn.PgConn().CleanupDone())
 		return nil
-	}))
+	}
+	db := stdlib.OpenDB(pgx.ConnConfig{}, stdlib.OptionBeforeConnect(before), stdlib.OptionAfterConnect(after))
 	db.SetMaxOpenConns(16)
 	db.SetMaxIdleConns(16)
 	db.SetConnMaxIdleTime(time.Minute) // Unused connections to a lost server would delay the next burst of requests.
-	return &store.DB{DB: db, Readers: db, Disconnect: disconnect}, nil
+	return &store.DB{DB: db, Readers: db, Disconnect: disconnect}
 }
 
 // A socket is a connection to PostgreSQL that closes itself if it waits for a server that is not working for it.

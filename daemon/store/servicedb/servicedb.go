@@ -52,12 +52,11 @@ func Open(ctx context.Context, source string) (*store.DB, error) {
 }
 
 // Connect is like Open, but leaves the schema as it is.
-func Connect(source string) (db *store.DB, err error) {
+func Connect(source string) (*store.DB, error) {
 	if IsPostgres(source) {
-		db, err = openPostgres(source, lockTimeout)
-	} else {
-		db, err = openSQLite(source)
+		return openPostgres(source, lockTimeout), nil
 	}
+	db, err := openSQLite(source)
 	if err != nil {
 		return nil, fmt.Errorf("opening the database: %w", err)
 	}
@@ -104,10 +103,7 @@ func sqlitePool(path string, connections int, options string) (*sql.DB, error) {
 // migratePostgres migrates under a lock, because several instances may start at once. It has connections of its own,
 // because a migration may have to wait long for a table, for example until pg_dump has finished.
 func migratePostgres(ctx context.Context, source string) error {
-	db, err := openPostgres(source, noLockTimeout)
-	if err != nil {
-		return err
-	}
+	db := openPostgres(source, noLockTimeout)
 	defer db.Close()
 	return Exclusive(db)(ctx, "migrations", func(ctx context.Context) error {
 		return migrate(ctx, db, goose.DialectPostgres, forPostgres(migrations))
