@@ -51,7 +51,7 @@ type cell struct {
 	work func(context.Context) error
 	// unrelated has the daemon do something for which it does not need the peer.
 	unrelated func(context.Context) error
-	// reported says whether a probe or a metric names the peer as failing now. An error means that it could not be read.
+	// reported says whether a probe or a metric names the peer as failing now. It fails if it cannot read that.
 	reported func(context.Context) (bool, error)
 	// restartPeer, unless it is nil, stops the real peer and starts it again, in the column restarts.
 	restartPeer func()

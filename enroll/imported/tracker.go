@@ -93,7 +93,8 @@ func (t *Tracker) load() error {
 	if err != nil {
 		return err
 	}
-	t.revision, t.accepted, t.imported = revision, accepted, nil
+	t.revision, t.accepted = revision, accepted
+	t.imported = nil
 	if len(entries) > 0 || last != "" {
 		number := big.NewInt(revision)
 		if before, ok := parseHex(last); ok {

@@ -52,7 +52,7 @@ func TestService(t *testing.T) {
 		}{
 			{"GET", op.Env.HTTPURL + "/readyz", 200, `"ready":true`},
 			{"GET", op.Env.URL + "/readyz/acme",
-				200, `{"ca_signer":"ok","database":"ok","issuers":"ok","ledger":"ok","restore":"ok",` +
+				200, `{"ca_signer":"ok","database":"ok","issuers":"ok","ledger":"ok","quorum":"ok","restore":"ok",` +
 					`"service_key":"ok","service_signer":"ok"}`},
 			{"GET", op.Env.URL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/metrics", 404, ""},

@@ -11,7 +11,7 @@ import (
 
 const (
 	lockRetry = 50 * time.Millisecond
-	// The holder of a lock confirms it after each heartbeat, and stops if that takes longer than heartbeatTimeout. Their
+	// The holder of a lock confirms it after each heartbeat, and stops if that takes more than heartbeatTimeout. Their
 	// sum is well below idleTimeout, so a holder that is cut off stops before the server gives the lock to another.
 	heartbeat        = 500 * time.Millisecond
 	heartbeatTimeout = 10 * time.Second
