@@ -49,7 +49,9 @@ func proveKeys(ctx context.Context, a keyAnswer, queries []KeyQuery, which []int
 			proofs = append(proofs, keyProof{report: report})
 			continue
 		}
-		own, current, reworked := devices[report.Record], devices[report.Current], devices[report.Reworked]
+		own := devices[report.Record]
+		current := devices[report.Current]
+		reworked := devices[report.Reworked]
 		switch {
 		case !q.Owner.IsZero() && own.Owner != q.Owner:
 			return nil, untrusted("key %x belongs to another organisation", q.Key)

@@ -27,7 +27,8 @@ func FuzzKeyReports(f *testing.F) {
 			return
 		}
 		s := states[0]
-		if s.Stopped() || s.Reworked || s.Known && s.Current != q.Key && s.Current != ledger.UnprovenID(q.Owner, q.Key) {
+		own := s.Current == q.Key || s.Current == ledger.UnprovenID(q.Owner, q.Key)
+		if s.Stopped() || s.Reworked || s.Known && !own {
 			t.Errorf("%s is believed as %+v", raw, s)
 		}
 	})

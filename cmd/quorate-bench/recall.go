@@ -87,7 +87,8 @@ func (b *recallBench) recall(name string, first int, flags ...string) (recallRat
 		return recallRates{}, err
 	}
 	args := []string{
-		"batch", "revoke", "--node", strings.Join(b.urls(), ","), "--policy", b.path("consortium", bootstrap.PolicyName),
+		"batch", "revoke", "--node", strings.Join(b.urls(), ","),
+		"--policy", b.path("consortium", bootstrap.PolicyName),
 		"--signer", b.path("consortium", "orgs", "acme-cells", "admin-1.key"),
 		"--signer", b.path("consortium", "orgs", "acme-cells", "admin-2.key"),
 		"--report", b.path(name + "-recall.csv"), b.path(name + ".batch"),

@@ -192,8 +192,7 @@ func (s *Station) remove(ctx context.Context, in Device) (Record, error) {
 		if err := batch.KeepRemoved(dir, batch.Item{Serial: r.Serial, DER: r.der}); err != nil {
 			return Record{}, reason.New(reason.NotStored, "%v", err)
 		}
-		r.NextStep = "The board can still use its certificate. To stop it for ever, the admins run: " +
-			"quorate cert revoke --scope key --signer KEY... " + dir
+		r.NextStep = "The board can still use its certificate. To stop it for ever, the admins run: quorate cert revoke --scope key --signer KEY... " + dir
 	}
 	s.Log.Info("removing a device", "serial", in.Serial, "state", r.State, "client", admin.Caller(ctx).Name)
 	return r.record(), store.Transact(ctx, s.db, func(tx *store.Tx) error {

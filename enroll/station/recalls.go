@@ -88,7 +88,9 @@ func (s *Station) noticeRecall(ctx context.Context, r *row) error {
 	if err != nil {
 		return reason.New(reason.NotStored, "%v", err)
 	}
-	r.State, r.Code, r.Detail = "recalled", reason.BoardRecalled, detail
+	r.State = "recalled"
+	r.Code = reason.BoardRecalled
+	r.Detail = detail
 	return nil
 }
 

@@ -211,8 +211,7 @@ func remove(r *report, f *batch.File, path, signer string, only batch.Selection)
 	r.summary.Batch, r.summary.File = f.ID().String(), path
 	if _, err := os.Stat(removed); err == nil {
 		r.summary.Removed = removed
-		r.note("the removed boards are not revoked; to stop them for ever, the admins run: "+
-			"quorate cert revoke --scope key --signer KEY... %s", removed)
+		r.note("the removed boards are not revoked; to stop them for ever, the admins run: quorate cert revoke --scope key --signer KEY... %s", removed)
 	}
 	return nil
 }

@@ -70,8 +70,7 @@ another ledger, the file and the id from before the move still work.`,
 	x.approvalFlags(cmd)
 	x.listFlags(cmd)
 	cmd.Flags().StringVar(&x.reasonName, "reason", "privilegeWithdrawn",
-		"RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn, "+
-			"or with serials keyCompromise")
+		"RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn, or with serials keyCompromise")
 	return reportCommand(cli.YesFlag(cmd), x.run)
 }
 

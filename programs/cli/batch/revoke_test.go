@@ -57,7 +57,7 @@ func (l *lot) expand(text string) string {
 
 func (l *lot) run(line string) (int, string) {
 	args := strings.Fields(l.expand(line))
-	if !regexp.MustCompile(`^\w+ (new|import|remove) `).MatchString(line) {
+	if !regexp.MustCompile(`^\w+ (new|import|remove|prove) `).MatchString(line) {
 		args = append(args, "--node", l.nodes, "--policy", l.net.Policy)
 	}
 	return cli.Execute(l.t.Context(), tree.New(), args...)
@@ -285,8 +285,8 @@ func TestRecallOfSeveralBatches(t *testing.T) {
 	t.Parallel()
 	l := newLot(t, devnettest.Start(t, 1))
 	for name, serials := range map[string]string{"a": "ACME-1..3", "b": "ACME-4..6", "c": "ACME-7..9"} {
-		l.want(0, fmt.Sprintf("batch new --org acme-cells --range %s $LINE --out $D/%s.batch --key-archive $D/%[2]s.tar",
-			serials, name))
+		l.want(0, fmt.Sprintf(
+			"batch new --org acme-cells --range %s $LINE --out $D/%s.batch --key-archive $D/%[2]s.tar", serials, name))
 	}
 	l.want(0, "batch submit $LINE $D/a.batch")
 	l.want(0, "batch submit $LINE $D/b.batch")
@@ -369,4 +369,36 @@ func TestNodeHidesARekeyFromStatus(t *testing.T) {
 	reader.want(1, "cert status acme-cells/$S")
 	reader.nodes += "," + l.nodes
 	reader.want(0, "cert status acme-cells/$S")
+}
+
+// TestRecallSparesTheDeviceWithTheSameKey recalls a board whose key belongs to a device that the admins have not named.
+func TestRecallSparesTheDeviceWithTheSameKey(t *testing.T) {
+	t.Parallel()
+	l := newLot(t, devnettest.Start(t, 1))
+	l.key = l.expand("$D/plain/key.pem")
+	l.want(0, "batch import --org acme-cells $LINE --out $D/second.batch "+l.certify())
+	l.want(1, "batch revoke $ADMINS --csv $D/board.csv $D/second.batch", "can pass as $S-PLAIN")
+	l.want(0, "cert status acme-cells/$S-PLAIN")
+}
+
+func TestRecallWarnsOfItsLimits(t *testing.T) {
+	t.Parallel()
+	l := newLot(t, devnettest.Start(t, 1))
+	l.newKey("other")
+	l.want(0, "batch import --org acme-cells $LINE --out $D/other.batch $D/other/cert.pem")
+	l.want(0, "batch submit $LINE $D/other.batch")
+	l.want(0, "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch", "acme-cells/$S, which stays good")
+
+	operator := strings.ReplaceAll(l.expand("$ADMINS"), "acme-cells", "op-one")
+	l.want(0, "batch transfer --to op-one $ADMINS --offer $D/sale $D/other.batch")
+	l.want(0, "batch accept $D/sale "+operator)
+	l.want(0, "device activate --independent --challenge $D/challenge acme-cells/$S")
+	l.want(0, "device prove --key $D/other/key.pem --out $D/proof $D/challenge")
+	l.want(0, "device activate --independent --proof $D/proof acme-cells/$S "+operator)
+	const warning = "keeps enrolling"
+	l.want(0, "batch revoke $ADMINS --csv $D/board.csv --offer $D/offer $D/other.batch", warning)
+	l.want(0, "sign --submit $D/offer", warning)
+	l.want(0, "batch revoke $ADMINS $D/other.batch", "warning  $S", warning)
+	l.want(0, "cert revoke $ADMINS acme-cells/$S", warning)
+	l.want(1, "cert status acme-cells/$S", warning)
 }

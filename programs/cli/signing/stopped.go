@@ -13,8 +13,7 @@ import (
 
 // UnpublishedUnchecked returns the warning about a batch that was revoked without its file.
 func UnpublishedUnchecked(id ledger.BatchID) string {
-	return fmt.Sprintf("only the file shows whether batch %s has unpublished boards, which this does not stop; "+
-		"to list them, run: quorate batch revoke --dry-run FILE", id)
+	return fmt.Sprintf("only the file shows whether batch %s has unpublished boards, which this does not stop; to list them, run: quorate batch revoke --dry-run FILE", id)
 }
 
 // checkStopped reads the state of the devices that a submitted offer has revoked, and adds those that can still be used

@@ -179,6 +179,9 @@ func lotPage(r *ui.Request, l *lot) error {
 	r.Figure("Revoked", view.Number(l.Revoked))
 
 	s := r.Add("Summary", "half")
+	if l.revoked {
+		s.Note = r.T("The revocation of a batch does not stop a device that has another certificate or key.")
+	}
 	r.Fact(s, "Vendor", view.Text(l.Vendor))
 	for _, name := range slices.Sorted(maps.Keys(l.Holders)) {
 		r.Fact(s, "Holder", view.Text(name).To(ui.Link("/devices", "batch", l.Batch, "holder", name)).

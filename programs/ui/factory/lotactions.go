@@ -228,7 +228,8 @@ func lotRevoked(r *ui.Request, result *ui.Result) error {
 		return err
 	}
 	if summary.Refused > 0 {
-		s.Note = r.T("The refused devices can still be used. Check that they belong to the lot, and revoke their serials.")
+		s.Note = r.T(
+			"The refused devices can still be used. Check that they belong to the lot, and revoke their serials.")
 	}
 	return nil
 }

@@ -162,3 +162,16 @@ func TestOneReviewCoversARecall(t *testing.T) {
 	d.want(question, `revoke 1,099 certificates(?s:.*)ACME-0002\.\.ACME-1100`)
 	d.want(d.confirm(question), done, `1099 revoked`)
 }
+
+func TestPageNamesWhatARecallMisses(t *testing.T) {
+	d := openDesk(t)
+	lot := d.newLot("lot", "ACME-1..ACME-2")
+	d.run(true, "batch submit --signer "+line+" lot.batch")
+	d.run(false, "device new --org acme-cells --serial ACME-3 --out late")
+	d.run(false, "batch import --org acme-cells --signer "+line+" --out lot.batch late/cert.pem")
+	question := d.submit(d.get(lot+"/revoke"), admins("acme-cells")...)
+	d.want(d.confirm(question), `2 revoked, 1 refused`, `The refused devices can still be used`, `ACME-3`)
+	d.want(d.get(lot), `/revoke"`, `does not stop a device`)
+	question = d.submit(d.get(lot+"/revoke"), admins("acme-cells", "range", "ACME-3..ACME-3")...)
+	d.want(d.confirm(question), done, `1 revoked`)
+}
