@@ -10,7 +10,7 @@ var gatewayBugs = []bug{
 		"gateway", "TestVICI"},
 	{"unseen-tunnel-is-new", "a revoked certificate keeps no tunnel that it had while the gateway was down",
 		"gateway/sahistory.go", []edit{{"h.sas[keyOf(section)].after", "h.flushed"}},
-		"e2e/gateways", "TestBusyCharon"},
+		"gateway", "TestSAHistory"},
 	{"rekey-loses-history", "a renewed cell does not lose its tunnel at each rekeying", "gateway/sahistory.go",
 		[]edit{{"h.sas[keyOf(old)].after", "flush{}"}},
 		"e2e/gateways", "TestBusyCharon"},
