@@ -119,7 +119,7 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := s.followSuspensions(ctx, entries, statuses, devices); err != nil {
+	if err := followSuspensions(ctx, s, entries, statuses, devices); err != nil {
 		return 0, err
 	}
 	return len(entries), s.journal.write(ctx, func(t *store.Tx) {

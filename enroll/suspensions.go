@@ -13,8 +13,8 @@ import (
 // followSuspensions suspends or resumes the certificates that a bulk revocation has left behind their devices. A bulk
 // revocation ends a device's suspension if it covers the suspended identity certificate, and another one is good. It
 // makes a vendor's suspension count if it overrules an independent activation.
-func (s *Service) followSuspensions(
-	ctx context.Context, entries []*entry,
+func followSuspensions(
+	ctx context.Context, s *Service, entries []*entry,
 	statuses map[uint64]*client.VerifiedStatus, devices map[ledger.Hash]*client.Device,
 ) error {
 	if s.cfg.Destination != nil {

@@ -45,7 +45,7 @@ func (w *world) newDevices(round int) []*device {
 			w.lots[c.device] = l
 		}
 	}
-	w.take(step{name: "batch revoke --csv", try: (*world).recallBySerial}, pool[10]) // It has claimed no serial.
+	w.take(step{name: "batch revoke --csv", try: recallBySerial}, pool[10]) // It has claimed no serial.
 
 	bought := w.foreign[round]
 	serial := bought.Certificate.Subject.SerialNumber
@@ -53,13 +53,13 @@ func (w *world) newDevices(round int) []*device {
 	w.devices = append(w.devices, foreign)
 	pool = append(pool, foreign)
 	for _, d := range pool {
-		w.take(step{name: "publish", try: (*world).publish}, d)
-		w.take(step{name: "publish", try: (*world).publish}, d)
-		w.take(step{name: "transfer", try: (*world).transfer}, d)
+		w.take(step{name: "publish", try: publish}, d)
+		w.take(step{name: "publish", try: publish}, d)
+		w.take(step{name: "transfer", try: transfer}, d)
 		if w.rand.IntN(3) > 0 {
-			w.take(step{name: "activate", try: (*world).activate}, d)
+			w.take(step{name: "activate", try: activate}, d)
 		}
-		w.take(step{name: "enrol", try: (*world).enrol}, d)
+		w.take(step{name: "enrol", try: enrol}, d)
 	}
 	return pool
 }
@@ -185,7 +185,7 @@ func (w *world) attackThroughTheFactory(pool []*device) {
 }
 
 // batchCountersign brings a device back with the same key.
-func (w *world) batchCountersign(d *device) string {
+func batchCountersign(w *world, d *device) string {
 	if !d.hasLifecycle() || !d.stopped() || d.blocklisted || d.retired {
 		return ""
 	}
@@ -197,7 +197,7 @@ func (w *world) batchCountersign(d *device) string {
 }
 
 // batchRework brings a device back with a new key.
-func (w *world) batchRework(d *device) string {
+func batchRework(w *world, d *device) string {
 	if !d.hasLifecycle() || !d.stopped() || d.retired || d.independent || d.activation == suspended {
 		return ""
 	}
@@ -213,7 +213,7 @@ func (w *world) batchRework(d *device) string {
 }
 
 // recallBySerial must exit with 0 exactly if the device is stopped afterwards.
-func (w *world) recallBySerial(d *device) string {
+func recallBySerial(w *world, d *device) string {
 	if w.lots[d] == nil {
 		return ""
 	}
@@ -230,7 +230,7 @@ func (w *world) recallBySerial(d *device) string {
 }
 
 // recallLot revokes a whole batch. The command must fail and name each device of the file that is not stopped.
-func (w *world) recallLot(d *device) string {
+func recallLot(w *world, d *device) string {
 	l := w.lots[d]
 	if l == nil || filepath.Ext(l.path) != ".batch" || l.items[0].index == 0 {
 		return ""
@@ -246,7 +246,7 @@ func (w *world) recallLot(d *device) string {
 	return what
 }
 
-func (w *world) certRevokeDevice(d *device) string {
+func certRevokeDevice(w *world, d *device) string {
 	if !d.hasLifecycle() || d.retired {
 		return ""
 	}
@@ -258,7 +258,7 @@ func (w *world) certRevokeDevice(d *device) string {
 }
 
 // certRevokeFile revokes one certificate. The command must say so if that does not stop the device.
-func (w *world) certRevokeFile(d *device) string {
+func certRevokeFile(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}
@@ -276,7 +276,7 @@ func (w *world) certRevokeFile(d *device) string {
 
 // reportLeak lets a key of the device report its own compromise. It prefers keys with revoked certificates, whose
 // dates of revocation must stay.
-func (w *world) reportLeak(d *device) string {
+func reportLeak(w *world, d *device) string {
 	known := slices.DeleteFunc(w.certificatesOf(d), func(c *certificate) bool {
 		return c.operator != "" || c.own != revoked
 	})
@@ -294,7 +294,7 @@ func (w *world) reportLeak(d *device) string {
 	return fmt.Sprint("the key of entry ", c.index)
 }
 
-func (w *world) revokeLineKey(d *device) string {
+func revokeLineKey(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}

@@ -48,18 +48,18 @@ func (w *world) send(c *certificate, first status, cosigners []ledger.Signer) st
 	return fmt.Sprintf("entry %d starts %s, %s", c.index, c.own, how)
 }
 
-func (w *world) publish(d *device) string {
+func publish(w *world, d *device) string {
 	return w.send(w.anyIdentity(d, d.key), good, w.accomplices())
 }
 
 // publishExpiring publishes a certificate that expires before the readers are compared. On a busy machine, it may
 // expire even before it arrives, so each round allows more time.
-func (w *world) publishExpiring(d *device) string {
+func publishExpiring(w *world, d *device) string {
 	lifetime := time.Duration(2+len(w.devices)/8) * time.Second
 	return w.send(w.identity(d, d.key, w.rand.IntN(2) == 0, lifetime), good, nil)
 }
 
-func (w *world) publishWithAdvance(d *device) string {
+func publishWithAdvance(w *world, d *device) string {
 	c := w.anyIdentity(d, d.key)
 	first := pick(w, revoked, suspended)
 	change := changeTo(first, ledger.Superseded)
@@ -77,7 +77,7 @@ func (w *world) publishWithAdvance(d *device) string {
 }
 
 // countersign brings a stopped device back with its key. The ledger must allow that, unless the key has ended for ever.
-func (w *world) countersign(d *device) string {
+func countersign(w *world, d *device) string {
 	if !d.stopped() || !d.hasLifecycle() {
 		return ""
 	}
@@ -89,12 +89,12 @@ func (w *world) countersign(d *device) string {
 	return what
 }
 
-func (w *world) rekey(d *device) string {
+func rekey(w *world, d *device) string {
 	signers := pick(w, nil, []ledger.Signer{w.line()}, []ledger.Signer{w.line()})
 	return w.replaceKey(d, true, append(signers, w.accomplices()...))
 }
 
-func (w *world) rekeyByAdmins(d *device) string {
+func rekeyByAdmins(w *world, d *device) string {
 	if !d.stopped() && w.rand.IntN(4) > 0 {
 		return ""
 	}
@@ -137,7 +137,7 @@ type rework struct {
 }
 
 // approveRework approves a new key for a device that is not stopped. That is no decision to bring it back later.
-func (w *world) approveRework(d *device) string {
+func approveRework(w *world, d *device) string {
 	if !d.hasLifecycle() || d.stopped() {
 		return ""
 	}
@@ -162,7 +162,7 @@ func (w *world) approveRework(d *device) string {
 	return fmt.Sprint("entry ", index)
 }
 
-func (w *world) submitRework(d *device) string {
+func submitRework(w *world, d *device) string {
 	r := w.reworks[d]
 	if r == nil || w.operate(ledger.OpRekey, r.rekey, r.line) == 0 || !w.found(r.certificate) {
 		return ""
@@ -172,21 +172,21 @@ func (w *world) submitRework(d *device) string {
 	return fmt.Sprint("entry ", r.certificate.index)
 }
 
-func (w *world) transfer(d *device) string {
+func transfer(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}
 	rec := w.record(d)
 	to := pick(w, "op-one", "op-one", "op-one", "op-two")
-	transfer := ledger.Transfer{Target: rec.Key, Previous: rec.LastEvent, To: w.id(to)}
-	if w.operate(ledger.OpTransfer, transfer, slices.Concat(w.admins(d.holder), w.admins(to))...) == 0 {
+	sale := ledger.Transfer{Target: rec.Key, Previous: rec.LastEvent, To: w.id(to)}
+	if w.operate(ledger.OpTransfer, sale, slices.Concat(w.admins(d.holder), w.admins(to))...) == 0 {
 		return ""
 	}
 	d.move(to)
 	return "to " + to
 }
 
-func (w *world) giveBack(d *device) string {
+func giveBack(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}
@@ -199,7 +199,7 @@ func (w *world) giveBack(d *device) string {
 	return "by " + by.String()
 }
 
-func (w *world) retire(d *device) string {
+func retire(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}
@@ -213,7 +213,7 @@ func (w *world) retire(d *device) string {
 	return "by " + by.String()
 }
 
-func (w *world) activate(d *device) string {
+func activate(w *world, d *device) string {
 	if !d.hasLifecycle() || d.activation == good {
 		return ""
 	}
@@ -229,7 +229,7 @@ func (w *world) activate(d *device) string {
 }
 
 // enrol asks the holder's service for an operator certificate, with any certificate that the device has.
-func (w *world) enrol(d *device) string {
+func enrol(w *world, d *device) string {
 	const mostIssued = 15 // The ledger would revoke the oldest certificate when it takes the 17th.
 	known := slices.Concat(d.identities, d.issued)
 	if d.foreign != nil {
@@ -329,7 +329,7 @@ func changeIdentity(to status) func(*world, *device) string {
 }
 
 // suspendForAMoment shows whether a device's operator certificates follow its vendor, and leaves the device as it was.
-func (w *world) suspendForAMoment(d *device) string {
+func suspendForAMoment(w *world, d *device) string {
 	if d.status() != good || d.activation != good {
 		return ""
 	}
@@ -347,7 +347,7 @@ func (w *world) suspendForAMoment(d *device) string {
 	return "see above"
 }
 
-func (w *world) changeActivation(d *device) string {
+func changeActivation(w *world, d *device) string {
 	if d.activation == none {
 		return ""
 	}
@@ -363,7 +363,7 @@ func (w *world) changeActivation(d *device) string {
 	return fmt.Sprintf("%s by %s", to, by)
 }
 
-func (w *world) changeIssued(d *device) string {
+func changeIssued(w *world, d *device) string {
 	if len(d.issued) == 0 {
 		return ""
 	}
@@ -412,7 +412,7 @@ func (w *world) bulkRevoked(s source, from uint64, by party) string {
 }
 
 // revokeSmallBatch revokes a batch that has only one certificate, so that the device's others survive.
-func (w *world) revokeSmallBatch(d *device) string {
+func revokeSmallBatch(w *world, d *device) string {
 	if len(d.identities) == 0 {
 		return ""
 	}
@@ -424,7 +424,7 @@ func (w *world) revokeSmallBatch(d *device) string {
 	return w.bulkRevoke(vendor, ledger.ScopeBatch, batch, c.index)
 }
 
-func (w *world) revokeCA(d *device) string {
+func revokeCA(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}
@@ -435,7 +435,7 @@ func (w *world) revokeCA(d *device) string {
 }
 
 // revokeVendor also suspends the vendor, which its DID must show. The members then let it work again with new keys.
-func (w *world) revokeVendor(d *device) string {
+func revokeVendor(w *world, d *device) string {
 	if !d.hasLifecycle() {
 		return ""
 	}

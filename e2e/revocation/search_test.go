@@ -31,53 +31,53 @@ type step struct {
 // devices that are not stopped, which shows that they would work.
 func attacks() []step {
 	return []step{
-		{"publish", 22, (*world).publish},
-		{"rekey", 8, (*world).rekey},
-		{"submit a rework", 3, (*world).submitRework},
+		{"publish", 22, publish},
+		{"rekey", 8, rekey},
+		{"submit a rework", 3, submitRework},
 		{"resume", 12, changeIdentity(good)},
-		{"enrol", 20, (*world).enrol},
+		{"enrol", 20, enrol},
 	}
 }
 
 // adminSteps are the only steps that may bring a stopped device back.
 func adminSteps() []step {
 	return []step{
-		{"countersign", 8, (*world).countersign},
-		{"rekey by the admins", 5, (*world).rekeyByAdmins},
-		{"batch rework", 2, (*world).batchRework},
-		{"batch submit with the admins", 2, (*world).batchCountersign},
+		{"countersign", 8, countersign},
+		{"rekey by the admins", 5, rekeyByAdmins},
+		{"batch rework", 2, batchRework},
+		{"batch submit with the admins", 2, batchCountersign},
 	}
 }
 
 func allSteps() []step {
 	return slices.Concat(attacks(), adminSteps(), []step{
-		{"publish a certificate that expires", 3, (*world).publishExpiring},
-		{"publish with a status in advance", 3, (*world).publishWithAdvance},
-		{"approve a rework", 5, (*world).approveRework},
-		{"transfer", 3, (*world).transfer},
-		{"return", 1, (*world).giveBack},
-		{"retire", 1, (*world).retire},
-		{"activate", 8, (*world).activate},
+		{"publish a certificate that expires", 3, publishExpiring},
+		{"publish with a status in advance", 3, publishWithAdvance},
+		{"approve a rework", 5, approveRework},
+		{"transfer", 3, transfer},
+		{"return", 1, giveBack},
+		{"retire", 1, retire},
+		{"activate", 8, activate},
 		{"suspend", 12, changeIdentity(suspended)},
-		{"suspend for a moment", 10, (*world).suspendForAMoment},
+		{"suspend for a moment", 10, suspendForAMoment},
 		{"revoke", 6, changeIdentity(revoked)},
-		{"change the activation", 5, (*world).changeActivation},
-		{"change an operator certificate", 6, (*world).changeIssued},
-		{"revoke a small batch", 14, (*world).revokeSmallBatch},
-		{"report a leaked key", 2, (*world).reportLeak},
-		{"cert revoke FILE", 1, (*world).certRevokeFile},
-		{"cert revoke OWNER/SERIAL", 1, (*world).certRevokeDevice},
-		{"batch revoke --csv", 4, (*world).recallBySerial},
+		{"change the activation", 5, changeActivation},
+		{"change an operator certificate", 6, changeIssued},
+		{"revoke a small batch", 14, revokeSmallBatch},
+		{"report a leaked key", 2, reportLeak},
+		{"cert revoke FILE", 1, certRevokeFile},
+		{"cert revoke OWNER/SERIAL", 1, certRevokeDevice},
+		{"batch revoke --csv", 4, recallBySerial},
 	})
 }
 
 // disasters are the steps that hit many devices at once. A round has two of them.
 func disasters() []step {
 	return []step{
-		{"org key revoke", 1, (*world).revokeLineKey},
-		{"revoke a CA", 1, (*world).revokeCA},
-		{"revoke the vendor", 1, (*world).revokeVendor},
-		{"batch revoke", 1, (*world).recallLot},
+		{"org key revoke", 1, revokeLineKey},
+		{"revoke a CA", 1, revokeCA},
+		{"revoke the vendor", 1, revokeVendor},
+		{"batch revoke", 1, recallLot},
 	}
 }
 

@@ -104,7 +104,7 @@ func (cfg *Config) statusesOf(get record.Getter, p *record.Publication, add func
 		return err
 	}
 	newest := k.Certificates[len(k.Certificates)-1]
-	// A stopped key's certificates arrive revoked, and claim no device. Only a status of the key keeps it stopped there.
+	// A stopped key's certificates arrive revoked, and claim no device. Only a status of the key keeps it stopped.
 	switch ended := k.Blocklisted || k.Retired || k.Successor != nil || k.Stopped(); {
 	case !ended && !isForeign(p):
 		// A suspended key takes no further certificates, and the holder of the key may have an unpublished one.
