@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -102,7 +103,7 @@ func (reg Registry) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Regis
 }
 
 // Key returns the record of the key with the given id, and checks that the public key matches the id. It
-// verifies the owner of an admin key or line key against the registration, and the owner of a governance key against
+// verifies the owner of an admin, line or CA key against the registration, and the owner of a governance key against
 // the current member set. For other keys, the role and owner are unverified. It returns [ledger.ErrNotFound] if the
 // nodes do not know the key.
 func (reg Registry) Key(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
@@ -133,6 +134,19 @@ func (reg Registry) proveOwner(ctx context.Context, id ledger.Hash, k *record.Re
 		}
 		if !slices.ContainsFunc(registered, func(o wire.Operation) bool { return registersKey(o, k) }) {
 			return untrusted("entry %d does not register key %s of organisation %s", k.LogIndex, key, owner)
+		}
+	case record.KeyRoleCA:
+		event, err := reg.c.Event(ctx, k.LogIndex)
+		if err != nil {
+			return err
+		}
+		registration, ok := ledger.OperationIn(event.Entry).(*ledger.CA)
+		if !ok || registration.Owner != k.Owner {
+			return untrusted("entry %d does not register a CA of organisation %s", k.LogIndex, owner)
+		}
+		authority, err := profile.ParseAuthority(registration.Certificate)
+		if err != nil || authority.Key.ID() != id {
+			return untrusted("entry %d does not register the CA key %s", k.LogIndex, key)
 		}
 	case record.KeyRoleGovernance:
 		members, _, err := reg.c.Members().Latest(ctx)

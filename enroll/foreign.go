@@ -41,11 +41,12 @@ func (s *Service) authenticateVendors(
 // authenticateForeign checks a device that a foreign CA admits against the ledger.
 func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificate, f *foreign.Device) (*Client, error) {
 	key := ledger.Sum(f.SPKI)
-	found, err := read(ctx, s.foreignDevices, [3]ledger.Hash{key, f.Certificate, f.Device()})
+	query := foreignQuery{key: key, certificate: f.Certificate, issuer: f.Issuer, device: f.Device()}
+	found, err := read(ctx, s.foreignDevices, query)
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range found {
+	for _, d := range []*client.Device{found.proven, found.unproven, found.foreign} {
 		if d == nil {
 			continue
 		}
@@ -56,11 +57,10 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 			return s.authenticatePublished(ctx, cert)
 		}
 	}
-	if err := checkStatus("its vendor has published the device, and it",
-		publishedStatus(found[:2], f.Certificate)); err != nil {
+	if err := checkStatus("its vendor is on the ledger, where the device", found.status(f.Certificate)); err != nil {
 		return nil, err
 	}
-	d := found[2]
+	d := found.foreign
 	publish := d == nil || d.Status == ledger.Revoked && (d.Restorable || d.KeyID != key)
 	switch {
 	case d != nil && d.LastEvent > d.Certificates[0].LogIndex: // Retirement is its only lifecycle event.
@@ -93,35 +93,6 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 	return c, nil
 }
 
-// publishedStatus returns the worst status that the ledger has for a key and a certificate. records are the proven
-// record of the key and the unproven record that lists the certificate, and either may be nil. Only the key itself and
-// the certificate's CA can create them, so no stranger can lock a device out.
-func publishedStatus(records []*client.Device, certificate ledger.Hash) ledger.Status {
-	status := ledger.Good
-	for _, d := range records {
-		if d == nil || d.Foreign {
-			continue
-		}
-		status = max(status, d.Status)
-		for _, c := range d.Certificates {
-			if ledger.Sum(c.DER) == certificate {
-				status = max(status, c.Status)
-			}
-		}
-	}
-	return status
-}
-
-// readTriples looks up three ids for each caller in one request.
-func (s *Service) readTriples(ctx context.Context, triples [][3]ledger.Hash) ([][]*client.Device, error) {
-	var ids []ledger.Hash
-	for _, t := range triples {
-		ids = append(ids, t[:]...)
-	}
-	found, err := s.readDevices(ctx, ids)
-	return slices.Collect(slices.Chunk(found, 3)), err
-}
-
 // checkForeign revokes the enrolled foreign devices that a CRL lists, that their CA no longer admits, or that their
 // vendor has revoked on the ledger. The ledger then revokes their operator certificates.
 func (s *Service) checkForeign(ctx context.Context) (int, error) {
@@ -131,17 +102,19 @@ func (s *Service) checkForeign(ctx context.Context) (int, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*submitTimeout)
 	defer cancel()
-	var ids []ledger.Hash
+	var queries []foreignQuery
 	for _, e := range due {
-		ids = append(ids, hashOf(e.Key), hashOf(e.Certificate))
+		q := foreignQuery{key: hashOf(e.Key), certificate: hashOf(e.Certificate), issuer: hashOf(e.Issuer)}
+		q.device = hashOf(e.ID)
+		queries = append(queries, q)
 	}
-	found, err := s.cfg.Ledger.Devices(ctx, ids)
+	found, err := s.readForeign(ctx, queries)
 	if err != nil {
 		return 0, err
 	}
 	var ended []foreign.Enrolled
 	for i := range due {
-		if publishedStatus(found[2*i:2*i+2], ids[2*i+1]) == ledger.Revoked {
+		if found[i].status(queries[i].certificate) == ledger.Revoked {
 			due[i].Why = "the ledger has its key or its certificate as revoked"
 		}
 		if due[i].Why != "" {

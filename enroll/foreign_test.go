@@ -366,7 +366,23 @@ func testVendorJoinsLater(f *fixture) {
 		Scope: ledger.ScopeCA, Target: key[:], Reason: ledger.PrivilegeWithdrawn,
 	}, admins...)
 	f.refuseForeign(reason.ClientRevoked, "vendor", late)
+	// The same certificate with another signature has another hash.
+	der, err := x509.CreateCertificate(rand.Reader, late.Certificate, root.Certificate, late.key.Public(), root.key)
+	testkit.Check(f.t, err)
+	late.Certificate = testkit.Must(x509.ParseCertificate(der))
+	f.refuseForeign(reason.ClientRevoked, "vendor", late)
+
+	unpublished := f.certify(root, "ACME-F4")
+	recalled := f.enrolForeign(unpublished)
+	f.net.Operate(f.t, ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+		Owner:  registered.Owner,
+		Action: ledger.Revoke,
+		Scope:  ledger.ScopeKey,
+		Target: ledger.Sum(unpublished.RawSubjectPublicKeyInfo),
+	}, admins...)
+	f.refuseForeign(reason.ClientRevoked, "vendor", unpublished)
 	_, err = f.db.Exec(`UPDATE foreign_devices SET check_at = 1`) // as after foreign.CheckInterval
 	testkit.Check(f.t, err)
 	f.awaitRevoked(cert)
+	f.awaitRevoked(recalled)
 }

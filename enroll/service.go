@@ -94,7 +94,7 @@ type Service struct {
 
 	devices        *store.Batcher[ledger.Hash, *client.Device]
 	statuses       *store.Batcher[uint64, *client.VerifiedStatus]
-	foreignDevices *store.Batcher[[3]ledger.Hash, []*client.Device]
+	foreignDevices *store.Batcher[foreignQuery, foreignRecords]
 	searches       *share.Slots
 	requests       *store.Batcher[*order, outcome]
 	confirmations  *store.Batcher[string, bool]
@@ -137,7 +137,7 @@ func New(cfg Config) (*Service, error) {
 		Hosts:        s.credentials.cfg.Hosts,
 		Now:          cfg.Now,
 	})
-	s.foreignDevices = store.NewBatcher(s.readTriples)
+	s.foreignDevices = store.NewBatcher(s.readForeign)
 	s.searches = newSearches()
 	s.requests = store.NewBatcher(s.issueBatch)
 	s.confirmations = store.NewBatcher(s.journal.confirm)

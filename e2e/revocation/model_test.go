@@ -195,7 +195,7 @@ func (d *device) blocklist(by party) {
 
 // recall is a recall by serial. The admins cannot end a quorum's suspension, unless they blocklist the key.
 func (d *device) recall(compromised bool) {
-	if d.reworked || d.retired {
+	if d.reworked {
 		return
 	}
 	if compromised || d.claimed == 0 {

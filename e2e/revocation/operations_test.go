@@ -59,6 +59,40 @@ func publishExpiring(w *world, d *device) string {
 	return w.send(w.identity(d, d.key, w.rand.IntN(2) == 0, lifetime), good, nil)
 }
 
+// renewManyTimes buries a device's certificates under more revoked ones than a node's history lists. The readers are
+// not asked about each of those.
+func renewManyTimes(w *world, d *device) string {
+	if !d.hasLifecycle() || d.status() != good {
+		return ""
+	}
+	const times = 17
+	var publications, revocations [][]byte
+	var renewals []*certificate
+	for range times {
+		c := w.identity(d, d.key, false, year)
+		renewals = append(renewals, c)
+		publications = append(publications, ledger.EncodeBody(ledger.OpPublish, c.publication()))
+	}
+	last := w.submit(publications, w.keysOf(line, d))
+	if last == 0 {
+		return ""
+	}
+	change := changeTo(revoked, ledger.Superseded)
+	change.Target = w.record(d).Key
+	for i := range uint64(times) {
+		change.LogIndex = new(last - i)
+		revocations = append(revocations, ledger.EncodeBody(ledger.OpStatus, change))
+	}
+	w.submit(revocations, w.keysOf(owner, d))
+	newest := renewals[times-1] // A bulk revocation that covers any of them covers this one.
+	w.found(newest)
+	d.publish(newest, revoked)
+	if out, ok := w.run("cert status %s/%s", vendor, d.serial); !ok && d.valid() {
+		w.fail(d, "the revoked renewals hide a good certificate:\n%s", out)
+	}
+	return fmt.Sprint("up to entry ", last)
+}
+
 func publishWithAdvance(w *world, d *device) string {
 	c := w.anyIdentity(d, d.key)
 	first := pick(w, revoked, suspended)

@@ -53,6 +53,7 @@ func allSteps() []step {
 	return slices.Concat(attacks(), adminSteps(), []step{
 		{"publish a certificate that expires", 3, publishExpiring},
 		{"publish with a status in advance", 3, publishWithAdvance},
+		{"renew many times", 1, renewManyTimes},
 		{"approve a rework", 5, approveRework},
 		{"transfer", 3, transfer},
 		{"return", 1, giveBack},

@@ -127,6 +127,25 @@ func (r *Recall) Check(ctx context.Context, at uint64, planned []ledger.BatchID,
 	})
 }
 
+// StoppedEarlier reports whether the recall has found a published device stopped already.
+// See [client.Client.OpenReworks].
+func (r *Recall) StoppedEarlier() bool {
+	return slices.ContainsFunc(r.boards, func(b recalled) bool {
+		return b.state.Known && !b.state.Unclaimed && b.state.Stopped() && b.logIndex == 0
+	})
+}
+
+// UnpublishedOfCA returns the number of boards whose certificate is from a CA, and is not published. The ledger does
+// not know their serial numbers, so no CRL can list them.
+func (r *Recall) UnpublishedOfCA() (n int) {
+	for _, b := range r.boards {
+		if b.query.TBS != (ledger.Hash{}) && !b.state.Published {
+			n++
+		}
+	}
+	return n
+}
+
 // read reads the state of all boards.
 func (r *Recall) read(ctx context.Context, at uint64) error {
 	work := func(ctx context.Context, part []recalled) (struct{}, error) {
@@ -233,7 +252,7 @@ func (r *Recall) noteVerdicts(b *recalled, verdicts map[string]ledger.Verdict) {
 // result returns the result for a board in its present state.
 func (r *Recall) result(b *recalled) Result {
 	s := &b.state
-	done := s.Stopped() && len(r.revocations(b)) == 0
+	done := s.Stopped() && (r.reason != ledger.KeyCompromise || s.Compromised)
 	switch {
 	case done && b.logIndex == 0:
 		return Result{Detail: "already revoked"}
@@ -297,7 +316,7 @@ func (r *Recall) nameDevices(ctx context.Context, boards []recalled, results []R
 		case b.serial == "", res.Code == reason.KeyOfAnotherDevice:
 			ids = append(ids, b.state.Current)
 			about = append(about, res)
-		case res.Code == reason.Accepted && (!b.state.Known || b.state.Unclaimed):
+		case res.Code == reason.Accepted && (!b.state.Known || b.state.Unclaimed || b.sharesKey()):
 			// Another key may have the board's serial, and another organisation may have its key.
 			ids = append(ids, b.device, b.query.Key)
 			about = append(about, res, res)

@@ -42,7 +42,8 @@ const (
 // A Device is a device that a foreign CA admits.
 type Device struct {
 	ledger.Foreign
-	row []any // the columns of foreign_devices from ca to link4
+	Issuer ledger.Hash // the key id of the CA that signed its certificate
+	row    []any       // the columns of foreign_devices from ca to link4
 }
 
 func keyID(cert *x509.Certificate) string {
@@ -189,7 +190,7 @@ func (v *vendor) identify(operator ledger.OrgID, chain []*x509.Certificate) (*De
 		SPKI:        cert.RawSubjectPublicKeyInfo,
 		Certificate: ledger.Sum(cert.Raw),
 		CA:          ledger.Sum(anchor.Raw),
-	}, row}, nil
+	}, ledger.Sum(chain[1].RawSubjectPublicKeyInfo), row}, nil
 }
 
 // Watch records in t that the device enrols, so that [Registry.Due] returns it from now on.
@@ -207,6 +208,7 @@ func (d *Device) Watch(t *store.Tx, now time.Time) {
 // Enrolled is an enrolled device that is due for a check.
 type Enrolled struct {
 	ID, Key, Certificate string // the id of its record, its key id and the SHA-256 of its certificate, in hex
+	Issuer               string // the key id of the CA that signed its certificate, in hex
 	Name                 string // VENDOR/SERIAL
 	// Why says why the device must be revoked, or is empty. The caller may set it.
 	Why string
@@ -219,8 +221,9 @@ type Enrolled struct {
 // calls [Registry.Checked].
 func (r *Registry) Due(ctx context.Context) ([]Enrolled, error) {
 	list, err := store.Collect(ctx, r.reads, func(e *Enrolled) []any {
-		return []any{&e.ID, &e.Key, &e.Certificate, &e.Name, &e.ended, &e.checkAt, &e.Why}
-	}, `SELECT id, key_id, certificate, ca || '/' || serial, ended, check_at, CASE WHEN `+revoked+
+		return []any{&e.ID, &e.Key, &e.Certificate, &e.Issuer, &e.Name, &e.ended, &e.checkAt, &e.Why}
+	}, `SELECT id, key_id, certificate, SUBSTR(link1, 1, 64), ca || '/' || serial, ended, check_at,
+		CASE WHEN `+revoked+
 		` THEN 'the vendor''s CRL lists it'
 		WHEN NOT `+admitted+` THEN 'its CA no longer admits it' ELSE '' END
 		FROM foreign_devices d WHERE check_at <= $1 ORDER BY check_at LIMIT $2`,

@@ -72,10 +72,12 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 	if err != nil {
 		return nil, err
 	}
+	// More certificates share the same number of changes, so that the size of the response stays bounded.
+	changes := maxHistoryChanges * maxHistories / max(len(indexes), maxHistories)
 	for _, index := range indexes {
 		c := wire.PublicationHistory{}
 		if c.Publication, err = x.prove(index); err == nil {
-			c.Course, err = x.statusHistory(index, logEnd, maxHistoryChanges, c.Publication.Publication)
+			c.Course, err = x.statusHistory(index, logEnd, changes, c.Publication.Publication)
 		}
 		if err != nil {
 			return nil, err
@@ -105,7 +107,7 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 }
 
 // certificates returns the log indexes of a device's newest certificates, across its current and earlier keys, oldest
-// first.
+// first. It adds every older one that may not be revoked, because those decide the device's status too.
 func (x historyReader) certificates(
 	out *wire.History, key ledger.Hash,
 ) (indexes []uint64, owner ledger.OrgID, err error) {
@@ -129,9 +131,9 @@ func (x historyReader) certificates(
 		}
 		owner = k.Owner
 		for _, c := range slices.Backward(k.Certificates) {
-			if len(indexes) == maxHistories {
+			if len(indexes) >= maxHistories && c.Status == ledger.Revoked {
 				out.MoreCertificates = true
-				break
+				continue
 			}
 			indexes = append(indexes, c.LogIndex)
 		}

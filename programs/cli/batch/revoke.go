@@ -238,6 +238,7 @@ func (x *recalling) recallSerials() error {
 		return err
 	}
 	defer cli.WarnOfSkipped(r.cmd.ErrOrStderr(), recall.Keys)
+	defer x.warnOfGaps(recall)
 	s.Ask("This revokes the certificates above permanently.")
 	if !x.dryRun && !s.Offering() {
 		approve := func(bodies [][]byte) error { return s.Approve(bodies, ledger.EachAlone) }
@@ -261,6 +262,17 @@ func (x *recalling) recallSerials() error {
 		return nil
 	}
 	return writeOffer(s, r, bodies, x.owner)
+}
+
+// warnOfGaps says what a recall by serials cannot do by itself.
+func (x *recalling) warnOfGaps(recall *batch.Recall) {
+	if recall.StoppedEarlier() {
+		cli.WarnOfReworks(x.session.Ctx, x.report.cmd.ErrOrStderr(), x.session.Client, x.owner)
+	}
+	if n := recall.UnpublishedOfCA(); n > 0 {
+		x.report.note("no CRL can list %s of your CA; if customers check only CRLs, see \"Put unpublished boards on the CRL\" in docs/guides/factory/lots.md",
+			cli.Count(n, "unpublished certificate"))
+	}
 }
 
 // recallBatches revokes the batches in bulk or plans that, and then lists the devices that are not stopped.

@@ -402,3 +402,41 @@ func TestRecallWarnsOfItsLimits(t *testing.T) {
 	l.want(0, "cert revoke $ADMINS acme-cells/$S", warning)
 	l.want(1, "cert status acme-cells/$S", warning)
 }
+
+// TestRenewalsHideNoCertificate gives a board more revoked certificates than its history lists.
+func TestRenewalsHideNoCertificate(t *testing.T) {
+	l := newLot(t, devnettest.Start(t, 1))
+	l.submit()
+	var renewals string
+	for range 17 {
+		renewals += " " + l.certify()
+	}
+	l.want(0, "cert submit $LINE"+renewals)
+	l.want(0, "cert revoke $ADMINS"+renewals)
+	l.want(0, "cert status acme-cells/$S", "good")
+	l.want(0, "cert suspend $ADMINS acme-cells/$S")
+	l.want(1, "cert status $D/first/cert.pem", "suspended")
+}
+
+func TestRecallAfterTheApprovalOfARework(t *testing.T) {
+	const recall = "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch"
+	l := newLot(t, devnettest.Start(t, 1))
+	l.submit()
+	l.want(0, recall)
+	l.newKey("reworked")
+	l.want(0, "batch import --org acme-cells $LINE --out $D/rework.batch $D/reworked/cert.pem")
+	l.want(0, "batch rework --yes $ADMINS $D/rework.batch")
+	l.want(0, recall, "approved rework")
+	l.want(0, "cert revoke $ADMINS acme-cells/$S", "approved rework")
+	l.want(0, recall+" $D/rework.batch")
+	l.want(1, "batch submit $LINE $D/rework.batch")
+	l.want(1, "cert status acme-cells/$S", "revoked")
+}
+
+func TestRecallForCompromiseFailsUnlessItBlocklists(t *testing.T) {
+	l := newLot(t, devnettest.Start(t, 1))
+	l.submit()
+	l.rework()
+	l.want(0, "batch revoke $ADMINS $D/rework.batch")
+	l.want(1, "batch revoke $ADMINS --reason keyCompromise --csv $D/board.csv $D/lot.batch", "device-reworked")
+}

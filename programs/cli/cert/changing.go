@@ -37,8 +37,9 @@ type changing struct {
 	deviceScope ledger.Scope              // replaces change.Scope for those arguments
 
 	states     *client.KeyReader
-	unfinished map[string]error // by name, why a named device is not stopped after its revocation
-	shortfall  string           // caches the message about missing admin signatures
+	stoppedOf  map[ledger.OrgID]bool // the owners of the named devices that were stopped before the command
+	unfinished map[string]error      // by name, why a named device is not stopped after its revocation
+	shortfall  string                // caches the message about missing admin signatures
 }
 
 // changeOf returns the status change for a certificate that was published as p.
