@@ -191,7 +191,7 @@ func FuzzResponses(f *testing.F) {
 		testkit.Must(wire.Transmit(data))
 		wire.rewrite = func([]byte) []byte { return data }
 		k.isEmpty(s)
-		k.readPublic(s)
+		k.checkNoPublicKey(s)
 		k.findPublic(s)
 		if _, err := k.Sign(nil, make([]byte, 32), crypto.SHA256); err == nil {
 			t.Error("the client accepted a forged signature")

@@ -58,14 +58,9 @@ func (k *key) withSession(use func(*session) error) error {
 	if err != nil {
 		return unreachable(err)
 	}
-	if err := use(s); err != nil {
-		_ = s.close() // The first error is the cause.
-		return err
-	}
-	if err := s.close(); err != nil {
-		return unreachable(fmt.Errorf("closing the logical channel: %w", err))
-	}
-	return nil
+	// A channel that stays open does not undo what the card has done, so the result counts either way.
+	defer s.close()
+	return use(s)
 }
 
 func unreachable(cause error) error { return reason.New(reason.CardUnreachable, "%v", cause) }
@@ -91,6 +86,9 @@ func (k *key) load(mayGenerate bool) (generated bool, err error) {
 		// such a key, so the card must also say that the slot is empty.
 		if !refused(err) || !k.isEmpty(s) {
 			return k.failure(err)
+		}
+		if err := k.checkNoPublicKey(s); err != nil {
+			return err
 		}
 		if !mayGenerate {
 			return reason.New(reason.CardHasNoKey, "the slot of key %X is empty", k.keyID)
@@ -122,6 +120,24 @@ func (k *key) isEmpty(s *session) bool {
 		return false
 	}
 	return bytes.Equal(find(info, tagObjectState), []byte{stateEmpty})
+}
+
+// checkNoPublicKey fails if the slot's public key can be read. IoT SAFE reports an empty slot and a deactivated key
+// alike, so that is the only sign of such a key.
+func (k *key) checkNoPublicKey(s *session) error {
+	id := k.publicKeyID
+	if id == nil {
+		id = k.keyID
+	}
+	_, err := readPublic(s, id)
+	if err == nil {
+		return reason.New(reason.CardKeyUnusable, "key %X may be deactivated, because the card has the public key %X; if that belongs to another slot, name this slot's with ?public-key=HEX", k.keyID, id)
+	}
+	_, byCard := errors.AsType[status](err)
+	if byCard || errors.Is(err, errNoPoint) {
+		return nil
+	}
+	return k.failure(err)
 }
 
 // Public implements crypto.Signer.

@@ -44,7 +44,10 @@ func (m *modem) Transmit(apdu []byte) ([]byte, error) {
 
 // openModemChannel has the modem open a channel and select the applet, with AT+CCHO (clause 8.45). The session then
 // uses AT+CGLA (clause 8.43), and ends with AT+CCHC (clause 8.46).
-func openModemChannel(m *modem, aid []byte) (*session, error) {
+//
+// If the modem refuses AT+CCHC, the session tries MANAGE CHANNEL. A session's id need not be a channel's number, and a
+// guess could close the modem's own channel. So the id must equal offered, the channel that was free a moment ago.
+func openModemChannel(m *modem, aid []byte, offered byte) (*session, error) {
 	id, err := m.ask("+CCHO", fmt.Sprintf(`"%X"`, aid))
 	if err != nil {
 		return nil, err
@@ -59,6 +62,9 @@ func openModemChannel(m *modem, aid []byte) (*session, error) {
 	}
 	s.close = func() error {
 		_, err := m.ask("+CCHC", id)
+		if refused(err) && offered != 0 && id == strconv.Itoa(int(offered)) {
+			return closeChannel(m, offered)
+		}
 		return err
 	}
 	// The id is opaque, and the modem should put the channel's number into the class byte. If a modem leaves that to

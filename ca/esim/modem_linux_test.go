@@ -21,6 +21,7 @@ func TestVariants(t *testing.T) {
 		{sim.Abandoned},
 		{sim.CGLA, sim.NoCSIM},
 		{sim.CGLA, sim.SelectOnly},
+		{sim.CGLA, sim.BasicOnly, sim.NoCCHC},
 		{sim.CGLA, sim.BasicOnly, sim.OpaqueID},
 		{sim.CGLA, sim.BasicOnly, sim.KeepsClass},
 		{sim.CGLA, sim.BasicOnly, sim.NoPrefix, sim.StrayOK},
@@ -156,4 +157,31 @@ func TestConcurrentEnrolments(t *testing.T) {
 	if n := m.State().Generations; n != 1 {
 		t.Errorf("the card has generated %d keys", n)
 	}
+}
+
+func TestDeactivatedKeyStays(t *testing.T) {
+	for _, modemFails := range []bool{false, true} {
+		m := sim.Start(t, sim.Filled, sim.Deactivated)
+		m.Intercept(func(command string) string {
+			if modemFails && strings.Contains(command, `"81CD`) { // This reads the public key.
+				return "ERROR"
+			}
+			return ""
+		})
+		before := m.State()
+		_, _, err := esim.OpenOrGenerate("at:" + m.Device)
+		checkKept(t, before, m.State())
+		if !modemFails {
+			esim.WantCode(t, err, reason.CardKeyUnusable)
+		}
+	}
+}
+
+func TestResultSurvivesARefusedClose(t *testing.T) {
+	m := sim.Start(t, sim.CGLA, sim.NoCSIM, sim.NoCCHC)
+	key, _, err := esim.OpenOrGenerate("at:" + m.Device)
+	if err != nil {
+		t.Fatal(err)
+	}
+	esim.CheckSigns(t, key)
 }

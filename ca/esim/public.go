@@ -6,6 +6,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math/big"
 )
@@ -25,7 +26,7 @@ func (k *key) findPublic(s *session) (*ecdsa.PublicKey, error) {
 		return nil, err
 	}
 	if k.publicKeyID != nil {
-		public, err := k.readPublic(s)
+		public, err := readPublic(s, k.publicKeyID)
 		if err == nil && ecdsa.Verify(public, trialDigest[:], trial.R, trial.S) {
 			return public, nil
 		}
@@ -42,14 +43,20 @@ func (k *key) findPublic(s *session) (*ecdsa.PublicKey, error) {
 	return nil, fmt.Errorf("%w: its signatures are not those of a P-256 key", errMalformed)
 }
 
-// readPublic reads the public key object that the user has named.
-func (k *key) readPublic(s *session) (*ecdsa.PublicKey, error) {
-	response, err := s.applet(insReadPublicKey, 0, 0, tlv(tagPublicKeyID, k.publicKeyID...))
+var errNoPoint = errors.New("the object holds no P-256 key")
+
+// readPublic reads a public key object.
+func readPublic(s *session, id []byte) (*ecdsa.PublicKey, error) {
+	response, err := s.applet(insReadPublicKey, 0, 0, tlv(tagPublicKeyID, id...))
 	if err != nil {
 		return nil, err
 	}
 	point := find(find(find(response, tagPublicKey), tagECCKey), tagPoint)
-	return ecdsa.ParseUncompressedPublicKey(elliptic.P256(), point)
+	public, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), point)
+	if err != nil {
+		return nil, errNoPoint
+	}
+	return public, nil
 }
 
 // possibleSigners returns the P-256 keys under which a signature is valid (SEC 1, section 4.1.6). They are

@@ -27,43 +27,48 @@ type session struct {
 // openSession selects the applet on a new channel. Some modems pass commands only to a channel that they have opened
 // themselves, and others cannot open one, so it tries both ways.
 func openSession(t transport, aid []byte) (*session, error) {
-	s, err := openOwnChannel(t, aid)
+	s, offered, err := openOwnChannel(t, aid)
 	m, isModem := t.(*modem)
 	if !isModem || !refused(err) {
 		return s, err
 	}
-	s, secondErr := openModemChannel(m, aid)
+	s, secondErr := openModemChannel(m, aid, offered)
 	if secondErr != nil {
 		return nil, fmt.Errorf("%w; then %w", err, secondErr)
 	}
 	return s, nil
 }
 
-// openOwnChannel opens a channel with MANAGE CHANNEL, and selects the applet on it.
-func openOwnChannel(t transport, aid []byte) (*session, error) {
+// openOwnChannel opens a channel with MANAGE CHANNEL, and selects the applet on it. Even after a failure, it returns
+// the number of the channel that the card has offered, or 0 if there was none.
+func openOwnChannel(t transport, aid []byte) (*session, byte, error) {
 	basic := &session{transmit: t.Transmit}
 	response, err := basic.exchange([]byte{0, insManageChannel, channelOpen, 0, 1})
 	if err != nil {
-		return nil, fmt.Errorf("opening a logical channel: %w", err)
+		return nil, 0, fmt.Errorf("opening a logical channel: %w", err)
 	}
 	if len(response) != 1 || response[0] < 1 || response[0] > maxChannel {
-		return nil, fmt.Errorf("opening a logical channel: %w", errMalformed)
+		return nil, 0, fmt.Errorf("opening a logical channel: %w", errMalformed)
 	}
 	channel := response[0]
 	s := &session{transmit: t.Transmit, responseClass: class(channel)}
-	s.close = func() error {
-		_, err := basic.exchange([]byte{0, insManageChannel, channelClose, channel, 0})
-		return err
-	}
+	s.close = func() error { return closeChannel(t, channel) }
 	if _, err := s.exchange(command(class(channel), insSelect, selectByName, 0, aid)); err != nil {
 		_ = s.close() // The first error is the cause.
-		return nil, fmt.Errorf("selecting the IoT SAFE applet %X: %w", aid, err)
+		return nil, channel, fmt.Errorf("selecting the IoT SAFE applet %X: %w", aid, err)
 	}
 	if err := s.findClass(channel); err != nil {
 		_ = s.close()
-		return nil, err
+		return nil, channel, err
 	}
-	return s, nil
+	return s, channel, nil
+}
+
+// closeChannel closes a channel with MANAGE CHANNEL.
+func closeChannel(t transport, channel byte) error {
+	basic := &session{transmit: t.Transmit}
+	_, err := basic.exchange([]byte{0, insManageChannel, channelClose, channel, 0})
+	return err
 }
 
 // findClass finds the class byte that reaches the applet on one of the channels. Some applets take the proprietary

@@ -83,7 +83,7 @@ func (w *world) testOAuth2Proxy(t *testing.T) {
 	t.Log("with a group, it admits only op-one's members, and only while they are members")
 	changeGroups(t, w.OpOne.Admin, w.alice, person.Change{AddGroups: []string{"staff"}})
 	changeGroups(t, w.OpTwo.Admin, w.bob, person.Change{AddGroups: []string{"staff"}})
-	a := w.startProxy(t, strings.Replace(example(t, "staff-proxy.sh"), "5m", "1s", 1))
+	a := w.startProxy(t, strings.TrimSpace(example(t, "staff-proxy.sh"))+" --cookie-refresh 1s")
 	if _, _, err := w.enter(t, w.bob, a.url()+"/oauth2/start"); !forbidden(err) {
 		t.Errorf("a visitor's login ends with %v", err)
 	}

@@ -11,5 +11,5 @@ var loginBugs = []bug{
 		[]edit{{"without(r.Approval.Claims, r.Declined...)", "without(r.Approval.Claims)"}},
 		"identity/oidc", "TestNoLoginUndoesARefusal"},
 	{"exempt-logins-return", "logins end for good with their app's exemption", "identity/oidc/lifecycle.go",
-		[]edit{{"before.Exempt || !c.Proof.Proved", "false"}}, "identity/oidc", "TestLoginsEndWithTheExemption"},
+		[]edit{{"r.Epoch++", ""}}, "identity/oidc", "TestLoginsEndWithTheExemption"},
 }

@@ -153,6 +153,7 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 		ResponseMode:  string(as.ResponseMode),
 		State:         as.State,
 		CodeChallenge: as.CodeChallenge,
+		Epoch:         app.Epoch,
 	}
 	a.Preferred = intersect(acrValues, strings.Fields(form.Get("acr_values")))
 	a.Unverified = app.unverified(a.RedirectURI)

@@ -89,6 +89,9 @@ type clientRecord struct {
 	SecretHash []byte              `json:"secret_hash,omitempty"`
 	Retired    []retiredCredential `json:"retired,omitempty"`
 	Rotations  int64               `json:"rotations,omitempty"` // see apps.App
+	// Epoch counts how often the app has lost its exemption. A login from an earlier epoch has ended, so the one write
+	// that removes the exemption also ends the logins, on all instances.
+	Epoch int64 `json:"epoch,omitempty"`
 
 	stored string // the column from which the record was decoded
 }
@@ -208,6 +211,9 @@ func (r *Registration) normalise() error {
 	case r.JWKS != nil && (len(r.JWKS.Keys) == 0 || len(r.JWKS.Keys) > maxClientItems ||
 		slices.ContainsFunc(r.JWKS.Keys, func(k jose.JSONWebKey) bool { return !k.IsPublic() || !k.Valid() })):
 		return reason.New(reason.BadApp, "the key set must have 1 to %d public keys and no private key", maxClientItems)
+	}
+	if err := checkSigningKeys(r.JWKS); err != nil {
+		return err
 	}
 	return reason.InField("backchannel-logout", r.checkLogoutURI())
 }

@@ -1,11 +1,10 @@
 package oidc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto"
 	"crypto/ecdsa"
+	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha256"
@@ -42,28 +41,71 @@ func (r *clientRecord) credentials(now time.Time) (hashes []byte, keys []jose.JS
 	return hashes, keys
 }
 
-// withAlgorithms returns the keys, followed by a copy for each algorithm that a key without "alg" can serve. The
-// library finds the key of an assertion without "kid" only by that member, which is optional (RFC 7517, section 4.4).
-// WebCrypto, for example, exports an EC key with neither.
-func withAlgorithms(keys []jose.JSONWebKey) []jose.JSONWebKey {
-	all := slices.Clone(keys)
-	for _, key := range keys {
-		if key.Algorithm != "" {
-			continue
-		}
-		var algorithms []jose.SignatureAlgorithm
-		switch key.Key.(type) {
-		case *ecdsa.PublicKey:
+// algorithmsOf returns the algorithms with which a key may sign client assertions. The members "use" and "alg" restrict
+// them, but are optional (RFC 7517, sections 4.2 and 4.4).
+func algorithmsOf(key jose.JSONWebKey) []jose.SignatureAlgorithm {
+	if key.Use != "" && key.Use != "sig" {
+		return nil
+	}
+	var algorithms []jose.SignatureAlgorithm
+	switch public := key.Key.(type) {
+	case *ecdsa.PublicKey:
+		if public.Curve == elliptic.P256() {
 			algorithms = []jose.SignatureAlgorithm{jose.ES256}
-		case *rsa.PublicKey:
+		}
+	case *rsa.PublicKey:
+		if public.N.BitLen() >= 2048 { // RFC 7518, section 3.3
 			algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.PS256}
 		}
-		for _, algorithm := range algorithms {
-			key.Algorithm = string(algorithm)
-			all = append(all, key)
+	}
+	return slices.DeleteFunc(algorithms, func(a jose.SignatureAlgorithm) bool {
+		return key.Algorithm != "" && key.Algorithm != string(a)
+	})
+}
+
+// checkSigningKeys checks that a key set, if there is one, has signing keys, and that each can authenticate the app. It
+// skips encryption keys, because some apps export both kinds in one file.
+func checkSigningKeys(set *jose.JSONWebKeySet) error {
+	if set == nil {
+		return nil
+	}
+	found := false
+	for i, key := range set.Keys {
+		if key.Use == "enc" {
+			continue
+		}
+		if len(algorithmsOf(key)) == 0 {
+			return reason.New(reason.BadApp, "key %d of the key set cannot authenticate the app; use P-256 with ES256, or RSA of at least 2048 bits with RS256 or PS256", i+1)
+		}
+		found = true
+	}
+	if !found {
+		return reason.New(reason.BadApp, "the key set has only encryption keys; add a signing key")
+	}
+	return nil
+}
+
+// signerOf returns a list with the one key that has signed a client assertion, or an empty list. The library would try
+// only the first key with the assertion's "kid" or "alg", which may be the wrong one during a rotation.
+func signerOf(assertion string, keys []jose.JSONWebKey) []jose.JSONWebKey {
+	signed, err := jose.ParseSignedCompact(assertion, []jose.SignatureAlgorithm{jose.ES256, jose.RS256, jose.PS256})
+	if err != nil {
+		return nil
+	}
+	header := signed.Signatures[0].Header
+	for _, key := range keys {
+		if header.KeyID != "" && header.KeyID != key.KeyID {
+			continue
+		}
+		if !slices.Contains(algorithmsOf(key), jose.SignatureAlgorithm(header.Algorithm)) {
+			continue
+		}
+		if _, err := signed.Verify(key.Key); err == nil {
+			key.Algorithm = header.Algorithm
+			return []jose.JSONWebKey{key}
 		}
 	}
-	return all
+	return nil
 }
 
 // matchesAny reports whether a secret has one of the hashes that clientRecord.credentials returned.
@@ -146,17 +188,6 @@ func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, 
 	}
 	if err := r.normalise(); err != nil {
 		return "", err
-	}
-	// The library tries only the first key that has an assertion's kid.
-	_, keys := r.credentials(now)
-	seen := map[string][]byte{}
-	for _, key := range keys {
-		thumbprint, _ := key.Thumbprint(crypto.SHA256) // The keys are valid.
-		if other, ok := seen[key.KeyID]; ok && !bytes.Equal(other, thumbprint) {
-			return "", reason.New(reason.BadApp, "two keys would have the kid %.64q; give the new key another kid",
-				key.KeyID)
-		}
-		seen[key.KeyID] = thumbprint
 	}
 	return r.newSecret(), nil
 }

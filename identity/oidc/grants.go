@@ -52,7 +52,8 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 	case record.public():
 		c.TokenAuthnMethod = goidc.AuthnMethodNone
 	case len(keys) > 0 && (len(hashes) == 0 || x.r.PostFormValue("client_assertion") != ""):
-		c.TokenAuthnMethod, c.JWKS = goidc.AuthnMethodPrivateKeyJWT, &goidc.JSONWebKeySet{Keys: withAlgorithms(keys)}
+		c.TokenAuthnMethod = goidc.AuthnMethodPrivateKeyJWT
+		c.JWKS = &goidc.JSONWebKeySet{Keys: signerOf(x.r.PostFormValue("client_assertion"), keys)}
 	case basic:
 		c.TokenAuthnMethod = goidc.AuthnMethodSecretBasic
 	default:
@@ -270,7 +271,7 @@ func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *go
 			return goidc.NewError(goidc.ErrorCodeInvalidScope,
 				"client_credentials allows the scopes of SIM Swap and one purpose")
 		}
-		x.session = pr.sessions.draft(flowClient, ask{ClientID: g.ClientID})
+		x.session = pr.sessions.draft(flowClient, ask{ClientID: g.ClientID, Epoch: x.app.Epoch})
 		g.ID = x.session.id
 	}
 	return pr.prepareTokens(ctx, x.session, false)

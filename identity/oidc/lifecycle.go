@@ -107,6 +107,9 @@ type Update struct {
 }
 
 func (u *Update) apply(r *clientRecord) error {
+	if r.Exempt && u.Exempt != nil && !*u.Exempt {
+		r.Epoch++
+	}
 	r.Name, r.IDTokenAlg = cmp.Or(u.Name, r.Name), cmp.Or(u.IDTokenAlg, r.IDTokenAlg)
 	r.RedirectURIs = *cmp.Or(u.RedirectURIs, &r.RedirectURIs)
 	r.PostLogoutRedirectURIs = *cmp.Or(u.PostLogoutRedirectURIs, &r.PostLogoutRedirectURIs)
@@ -145,23 +148,7 @@ func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
 	if err := rg.endRefused(ctx, u.ID, record); err != nil {
 		return nil, err
 	}
-	if u.Exempt == nil || *u.Exempt {
-		return rg.checkClient(ctx, u.ID, record, "")
-	}
-	if err := rg.sites.Forget(ctx, u.ID); err != nil {
-		return nil, err
-	}
-	c, err := rg.checkClient(ctx, u.ID, record, "")
-	if err != nil {
-		return nil, err
-	}
-	// The second condition lets a repeated update finish one that was interrupted.
-	if before.Exempt || !c.Proof.Proved {
-		if err := rg.endAll(ctx, u.ID); err != nil {
-			return nil, err
-		}
-	}
-	return c, nil
+	return rg.checkClient(ctx, u.ID, record, "")
 }
 
 // endAll ends all logins of an app.

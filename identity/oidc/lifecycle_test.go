@@ -62,9 +62,10 @@ func TestRotationKeepsUsers(t *testing.T) {
 	first, second := shop.Secret, testkit.Must(rotate(3600)).Secret
 	keyA, keyB := newKey("a"), newKey("b")
 	testkit.Must(rotate(7200, keyA))
-	expect(t, errOf(rotate(7200, newKey("a"))), reason.BadApp)
+	sameID := newKey("a")
+	testkit.Must(rotate(7200, sameID))
 	testkit.Must(rotate(7200, keyB))
-	works(true, first, second, keyA, keyB)
+	works(true, first, second, keyA, sameID, keyB)
 	o.skip(time.Hour)
 	works(false, first)
 	works(true, second, keyA, keyB)

@@ -37,6 +37,8 @@ const (
 	policyID = "person"
 	// assertionLifetime is the longest lifetime of a client assertion.
 	assertionLifetime = time.Hour
+	// assertionLeeway is how far an app's clock may be off. The library does not add it to the lifetime by itself.
+	assertionLeeway = 30 * time.Second
 )
 
 // protocol serves the endpoints that apps use. It adapts the provider to the library.
@@ -177,8 +179,8 @@ func (pr *protocol) clientOptions() []provider.Option {
 		provider.WithSecretBasicAuthn(),
 		provider.WithSecretPostAuthn(),
 		provider.WithPrivateKeyJWTAuthn(goidc.SigAlgRS256, goidc.SigAlgPS256, goidc.SigAlgES256),
-		provider.WithJWTLifetime(int(assertionLifetime.Seconds())),
-		provider.WithJWTLeewayTime(30),
+		provider.WithJWTLifetime(int((assertionLifetime + assertionLeeway).Seconds())),
+		provider.WithJWTLeewayTime(int(assertionLeeway.Seconds())),
 		provider.WithJTIConsumer(pr.useAssertion),
 		provider.WithClientSecretVerifier(func(_ context.Context, hash, secret string) error {
 			if !matchesAny([]byte(hash), secret) {

@@ -13,8 +13,10 @@ import (
 )
 
 // checkRights fails with reason.LoginEnded if an app has lost the right that a session rests on.
-func (r *Registration) checkRights(s *session) error {
+func (r *clientRecord) checkRights(s *session) error {
 	switch {
+	case s.Ask.Epoch < r.Epoch:
+		return reason.New(reason.LoginEnded, "the app has lost its exemption since the login began")
 	case s.Flow == flowClient && !r.SIMSwap:
 		return reason.New(reason.LoginEnded, "the app may no longer ask about SIM swaps without the person")
 	case s.Flow == flowCIBA && !r.CIBA:

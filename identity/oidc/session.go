@@ -113,6 +113,7 @@ type ask struct {
 	Nonce     string   `json:"nonce,omitempty"`
 	Message   string   `json:"message,omitempty"` // binding_message
 	Resources []string `json:"resources,omitempty"`
+	Epoch     int64    `json:"epoch,omitempty"` // the app's clientRecord.Epoch when it asked
 	demand
 
 	RedirectURI   string `json:"redirect_uri,omitempty"`

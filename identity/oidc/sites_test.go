@@ -29,7 +29,7 @@ const day = 24 * time.Hour
 
 // An internet serves port 443 of the hosts below example.com.
 type internet struct {
-	responses sync.Map // from a URL to a site.File, or to the URL of a redirect
+	responses sync.Map // from a URL to a site.File, the URL of a redirect, or a function to call before a 404
 	requests  atomic.Int64
 }
 
@@ -41,6 +41,9 @@ func newStrictWorld(t *testing.T) (*world, *internet) {
 		switch response, _ := web.responses.Load("https://" + r.Host + r.URL.Path); response := response.(type) {
 		case site.File:
 			_ = json.NewEncoder(w).Encode(response)
+		case func():
+			response()
+			http.NotFound(w, r)
 		case string:
 			http.Redirect(w, r, response, http.StatusFound)
 		default:

@@ -31,6 +31,13 @@ func (s *Service) NewLink(ctx context.Context, did string) (token string, expire
 	if err != nil {
 		return "", expires, err
 	}
+	summary, err := s.Summary(ctx, did)
+	if err != nil {
+		return "", expires, err
+	}
+	if !summary.EraseAt.IsZero() {
+		return "", expires, reason.New(reason.ErasurePending, "")
+	}
 	if len(p.Keys) == login.MaxKeys {
 		return "", expires, reason.New(reason.PersonKeyLimit, "remove a key first")
 	}

@@ -152,3 +152,15 @@ func TestRemovalOfAKeyOutlivesItsRequest(t *testing.T) {
 		t.Errorf("the index still has %d keys", n)
 	}
 }
+
+func TestNoLinkBeforeErasure(t *testing.T) {
+	t.Parallel()
+	w, ctx := newWorld(t), t.Context()
+	bob := w.enrolWithoutKey(bobPhone)
+	w.apply(person.Change{Person: bob, Event: person.Termination, Date: w.now}, ok)
+	_, _, err := w.NewLink(ctx, bob)
+	expect(t, "a link", err, reason.ErasurePending)
+	testkit.Check(t, w.CancelErasure(ctx, bob))
+	_, _, err = w.NewLink(ctx, bob)
+	testkit.Check(t, err)
+}

@@ -28,6 +28,7 @@ const (
 	ResponseClass  Trait = "response-8x"     // GET RESPONSE takes only the class 8X, and not 0X
 	LastingSession Trait = "lasting-session" // a signing session stays open until it is closed
 	Locked         Trait = "locked"          // it refuses to sign and to read, but not to generate
+	Deactivated    Trait = "deactivated"     // it refuses to sign, and reports the same state as for an empty slot
 	NoState        Trait = "no-state"        // GET DATA omits the slot's state
 	NoGetData      Trait = "no-get-data"     // it refuses GET DATA
 )
@@ -130,7 +131,7 @@ func (c *card) applet(ins, p1 byte, body []byte) ([]byte, bool) {
 	switch {
 	case ins == 0xcb && p1 == 0xc1 && namesKey && !c.has(NoGetData):
 		state := object(0x4a, 0)
-		if c.state.Key != nil {
+		if c.state.Key != nil && !c.has(Deactivated) {
 			state = object(0x4a, 1)
 		}
 		if c.has(NoState) {
@@ -152,7 +153,7 @@ func (c *card) applet(ins, p1 byte, body []byte) ([]byte, bool) {
 	case ins == 0x2a && p1 == 1 && c.state.Signing:
 		c.state.Signing = false
 		return nil, true
-	case ins == 0x2a && p1 == 0 && namesKey && usable && !c.state.Signing:
+	case ins == 0x2a && p1 == 0 && namesKey && usable && !c.state.Signing && !c.has(Deactivated):
 		c.state.Signing = true
 		return nil, true
 	case ins == 0x2b && c.state.Signing && bytes.HasPrefix(body, []byte{0x9e, 32}):

@@ -18,6 +18,7 @@ import (
 // The traits of a modem. Without any, it has only AT+CSIM.
 const (
 	CGLA       Trait = "cgla"        // it has AT+CCHO, AT+CGLA and AT+CCHC
+	NoCCHC     Trait = "no-cchc"     // it lacks AT+CCHC
 	NoCSIM     Trait = "no-csim"     // it lacks AT+CSIM
 	BasicOnly  Trait = "basic-only"  // AT+CSIM opens a logical channel, but refuses commands on it
 	SelectOnly Trait = "select-only" // the same, except that SELECT passes
@@ -114,6 +115,9 @@ func (m *Modem) answer(command string) string {
 		case "+CGLA":
 			return m.pass(verb, rest, channel)
 		case "+CCHC":
+			if m.has(NoCCHC) {
+				return "ERROR"
+			}
 			m.state.Channels[channel] = false
 			return "OK"
 		}

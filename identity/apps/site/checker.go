@@ -56,8 +56,9 @@ type Checker struct {
 }
 
 type acceptance struct {
-	name  string
-	until time.Time
+	name   string
+	until  time.Time
+	exempt bool // it rests on an exemption, which another instance may remove at any time
 }
 
 // A Status is the result of the checks of an app under its current name.
@@ -67,6 +68,7 @@ type Status struct {
 	CheckedAt time.Time `json:"checked_at,omitzero"`
 	Problem   string    `json:"problem,omitempty"` // why the last check failed
 	Refused   bool      `json:"refused,omitempty"` // a served file omits the app, which overrides an exemption
+	Exempt    bool      `json:"exempt,omitempty"`  // the app counts as proved only because it is exempt
 }
 
 // NewChecker returns a checker. The caller should call Maintain every minute.
@@ -78,37 +80,53 @@ func NewChecker(cfg Config) *Checker {
 // Require returns reason.AppUnproved unless an app is proved. It reads the app's files if there is no recent
 // result. Concurrent calls share that work, which is why it has a timeout of its own and takes no context.
 func (c *Checker) Require(app *apps.App) error {
-	a, ok := c.accepted.Load(app.ID)
-	if ok && a.(acceptance).name == app.Name && c.cfg.Now().Before(a.(acceptance).until) {
+	if c.remembers(app) {
 		return nil
 	}
 	_, err, _ := c.inFlight.Do(app.ID+"/"+app.Name, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 		defer cancel()
-		if err := c.decide(ctx, app); err != nil {
+		s, err := c.decide(ctx, app)
+		if err != nil {
 			return nil, err
 		}
-		c.accepted.Store(app.ID, acceptance{app.Name, c.cfg.Now().Add(memoryTime)})
+		c.accepted.Store(app.ID, acceptance{app.Name, c.cfg.Now().Add(memoryTime), s.Exempt})
 		return nil, nil
 	})
 	return err
 }
 
-func (c *Checker) decide(ctx context.Context, app *apps.App) error {
+// remembers reports whether this instance has accepted an app a moment ago, for a reason that still holds.
+func (c *Checker) remembers(app *apps.App) bool {
+	stored, _ := c.accepted.Load(app.ID)
+	a, ok := stored.(acceptance)
+	if !ok || a.name != app.Name || !c.cfg.Now().Before(a.until) {
+		return false
+	}
+	if !a.exempt {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
+	defer cancel()
+	exempt, err := c.exempt(ctx, app)
+	return err == nil && exempt
+}
+
+func (c *Checker) decide(ctx context.Context, app *apps.App) (Status, error) {
 	s, err := c.Status(ctx, app)
 	// An operator must not delay a withdrawal by registering more apps than Maintain can check.
 	age := c.cfg.Now().Sub(s.CheckedAt)
 	if err == nil && (age > checkInterval+retryInterval || !s.Proved && age > memoryTime) {
 		if !c.spend(app.Operator) {
-			return reason.New(reason.AppUnproved, "too many apps of %s are waiting for a check; try again in a minute",
-				app.Operator)
+			return s, reason.New(reason.AppUnproved,
+				"too many apps of %s are waiting for a check; try again in a minute", app.Operator)
 		}
 		s, err = c.Check(ctx, app)
 	}
 	if err == nil && !s.Proved { // The problem may describe this operator's network, so only its admins see it.
-		return reason.New(reason.AppUnproved, "%s", app.Origin)
+		return s, reason.New(reason.AppUnproved, "%s", app.Origin)
 	}
-	return err
+	return s, err
 }
 
 func (c *Checker) exempt(ctx context.Context, app *apps.App) (bool, error) {
@@ -130,42 +148,50 @@ func (c *Checker) spend(operator string) bool {
 	return c.spent[operator] <= loginChecks
 }
 
-// Status returns the stored result for an app. It sends no request.
+// Status returns the stored result for an app. It sends no request. The table records only what sites have served, and
+// Status applies the exemption, so that no result can outlast it.
 func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err error) {
 	until := int64(-1) // The column is NULL without a proof, and 0 after a refusal.
 	_, err = store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(valid_until, -1), checked_at, problem
 		FROM app_proofs
 		WHERE id = $1 AND name = $2`, app.ID, app.Name), &until, store.Millis(&s.CheckedAt), &s.Problem)
+	if err != nil {
+		return Status{}, fmt.Errorf("reading an app's proof: %w", err)
+	}
 	if until > 0 {
 		s.Expires = time.UnixMilli(until).UTC()
 	}
 	s.Refused = until == 0
 	s.Proved = c.cfg.Now().Before(s.Expires)
-	return s, store.Wrap("reading an app's proof", err)
+	if s.Proved || s.Refused {
+		return s, nil
+	}
+	exempt, err := c.exempt(ctx, app)
+	if err != nil || !exempt {
+		return s, err
+	}
+	// A new name during an outage of the site must not undo its refusal.
+	s.Refused, err = store.Found(c.cfg.DB.QueryRowContext(ctx,
+		`SELECT id FROM app_proofs WHERE id = $1 AND valid_until = 0`, app.ID), new(string))
+	if err != nil {
+		return Status{}, fmt.Errorf("reading an app's proof: %w", err)
+	}
+	if !s.Refused {
+		s.Proved, s.Exempt, s.Expires = true, true, time.Time{}
+	}
+	return s, nil
 }
 
 // Check reads an app's files now, and stores and returns the result.
 func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
-	exempt, err := c.exempt(ctx, app)
-	if err != nil {
-		return Status{}, err
-	}
-	if exempt { // An outage of the site must not undo its refusal.
-		refused, err := store.Found(c.cfg.DB.QueryRowContext(ctx,
-			`SELECT id FROM app_proofs WHERE id = $1 AND valid_until = 0`, app.ID), new(string))
-		if err != nil {
-			return Status{}, fmt.Errorf("recording an app's proof: %w", err)
-		}
-		exempt = !refused
-	}
 	now := c.cfg.Now()
 	problem, withdrawn := inspect(ctx, c.cfg.Web, app)
 	// NULL keeps the earlier proof, and 0 ends it.
 	until, due := sql.NullInt64{Valid: withdrawn}, now.Add(retryInterval)
-	if problem == "" || exempt && !withdrawn {
+	if problem == "" {
 		until, due = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}, now.Add(checkInterval)
 	}
-	_, err = c.cfg.DB.ExecContext(ctx,
+	_, err := c.cfg.DB.ExecContext(ctx,
 		`INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
 		VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (id, name) DO UPDATE
 		SET valid_until = coalesce(excluded.valid_until, app_proofs.valid_until), checked_at = excluded.checked_at,
@@ -209,25 +235,37 @@ func (c *Checker) renew(ctx context.Context, id, name string) error {
 	return err
 }
 
-// Forget deletes the results for an app that was removed or has lost its exemption.
+// Forget deletes the results for an app that was removed.
 func (c *Checker) Forget(ctx context.Context, id string) error {
 	c.accepted.Delete(id)
 	_, err := c.cfg.DB.ExecContext(ctx, `DELETE FROM app_proofs WHERE id = $1`, id)
 	return store.Wrap("deleting an app's proofs", err)
 }
 
-// Expiries returns the ten proofs of the operator's own apps that lapse first. A database failure has its own alert.
+// Expiries returns the ten proofs of the operator's own apps that lapse first. It leaves out exempt apps, which
+// need none. A database failure has its own alert.
 func (c *Checker) Expiries(ctx context.Context) []daemon.Expiry {
 	list, _ := store.Collect(ctx, c.cfg.DB, func(e *daemon.Expiry) []any {
 		e.Kind, e.Automatic = "app_proof", true
 		return []any{&e.Name, store.Millis(&e.At)}
-	}, `SELECT id, valid_until FROM app_proofs WHERE operator = $1 AND valid_until > 0 ORDER BY valid_until LIMIT 10`,
+	}, `SELECT id, valid_until FROM app_proofs WHERE operator = $1 AND valid_until > 0 ORDER BY valid_until`,
 		c.cfg.Ledger.Operator())
-	return list
+	var first []daemon.Expiry
+	for _, e := range list {
+		exempt, _ := c.cfg.Exempt(ctx, e.Name)
+		if !exempt {
+			first = append(first, e)
+		}
+		if len(first) == 10 {
+			break
+		}
+	}
+	return first
 }
 
 // CheckAgain makes every proof wait for a new check. After a move to another ledger, an id and a name may belong to
 // another operator's app, which must not inherit the proof.
 func CheckAgain(tx *store.Tx) {
-	tx.Change(`UPDATE app_proofs SET valid_until = NULL, checked_at = 0, due_at = 0 WHERE valid_until > 0`)
+	tx.Change(`UPDATE app_proofs SET valid_until = NULL, checked_at = 0, due_at = 0
+		WHERE valid_until IS NULL OR valid_until > 0`)
 }

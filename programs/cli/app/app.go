@@ -192,6 +192,8 @@ func proofOf(app oidc.Client) string {
 	switch {
 	case app.Exempt && app.Proof.Proved:
 		return "exempt, for your own subscribers only"
+	case app.Proof.Exempt:
+		return "not needed in development"
 	case app.Proof.Proved:
 		return "accepted until " + app.Proof.Expires.Format(time.RFC3339)
 	}

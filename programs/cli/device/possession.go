@@ -151,13 +151,19 @@ is; it needs no network. The command signs nothing but such a challenge, and pri
 		if err != nil {
 			return nil, err
 		}
-		purpose, err := readChallenge(message)
+		purpose, activated, err := readChallenge(message)
 		if err != nil {
 			return nil, input.Usage(fmt.Errorf("%s: %w", a[0], err))
 		}
-		s, _, err := input.ReadSigner(key)
+		s, spki, err := input.ReadSigner(key)
 		if err != nil {
 			return nil, err
+		}
+		// This cannot be an error. A challenge may name the right key by its ledger.UnprovenID, which depends on an
+		// owner that the device does not know.
+		if activated != nil && *activated != ledger.Sum(spki) {
+			cli.PrintLine(cmd.ErrOrStderr(), "quorate: warning: the challenge does not name the key in %s; unless a CA has issued the device's certificate, this is the wrong key and the activation will fail",
+				keystore.Redact(key))
 		}
 		sig, err := s.SignCOSE(message)
 		if err != nil {
@@ -171,11 +177,11 @@ is; it needs no network. The command signs nothing but such a challenge, and pri
 }
 
 // readChallenge describes what a challenge authorises. It refuses any other input, so that the key never signs bytes
-// that could be used elsewhere.
-func readChallenge(message []byte) (string, error) {
+// that could be used elsewhere. For an activation, it also returns the id of the key record whose key must sign.
+func readChallenge(message []byte) (purpose string, activated *ledger.Hash, err error) {
 	rest, ok := bytes.CutPrefix(message, []byte(ledger.ProofContext))
 	if !ok || len(rest) != 32+1+16+32+8 {
-		return "", errors.New("not a challenge")
+		return "", nil, errors.New("not a challenge")
 	}
 	channel := rest[:32]
 	op := ledger.Op(rest[32])
@@ -183,9 +189,12 @@ func readChallenge(message []byte) (string, error) {
 	target := rest[49:81]
 	previous := binary.BigEndian.Uint64(rest[81:])
 	if op != ledger.OpActivate && op != ledger.OpRekey {
-		return "", errors.New("not a challenge")
+		return "", nil, errors.New("not a challenge")
+	}
+	if op == ledger.OpActivate {
+		activated = new(ledger.Hash(target))
 	}
 	return fmt.Sprintf("for the step %s by organisation %s, of key %s, after log index %d, in channel %s",
 		op, hex.EncodeToString(org),
-		hex.EncodeToString(target), previous, hex.EncodeToString(channel)), nil
+		hex.EncodeToString(target), previous, hex.EncodeToString(channel)), activated, nil
 }
