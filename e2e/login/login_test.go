@@ -6,12 +6,14 @@ package login
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -79,6 +81,7 @@ func (w *world) registerAt(t *testing.T, r oidc.Registration, callback string) *
 	testkit.Check(t, err)
 	a := &app{address: addresses[0]}
 	r.Name, r.RedirectURIs = "Demo shop", []string{a.url() + callback}
+	r.Sector = strings.ToLower(rand.Text()) + ".localhost" // Apps of one sector would share what Alice declines.
 	testkit.Check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath, r, &a.Client))
 	return a
 }

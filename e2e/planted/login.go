@@ -4,9 +4,11 @@ package main
 var loginBugs = []bug{
 	{"basic-not-decoded", "an app that form-encodes its client id can sign people in", "identity/oidc/protocol.go",
 		[]edit{{"		decodeBasicAuth(x.r)\n", ""}}, "identity/oidc", "TestEncodedCredentials"},
-	{"refusal-ends-early", "a claim stays declined after its consent has ended", "identity/oidc/consent.go",
-		[]edit{{"c := r.Consent\n", "c := r.Consent\nif !r.Current {\ncontinue\n}\n"}},
+	{"old-prompt-undoes-refusal", "a prompt from before a refusal does not undo it", "identity/oidc/approve.go",
+		[]edit{{"&& !identifies {\n", "&& !identifies {\na.TurnedOn = a.Consent.Claims\n"}},
 		"identity/oidc", "TestNoLoginUndoesARefusal"},
+	{"token-outlasts-refusal", "an earlier token releases no declined claim", "identity/oidc/release.go",
+		[]edit{{"len(declined) > 0", "len(declined) > 99"}}, "identity/oidc", "TestDeclinedNumberHasNoOtherName"},
 	{"sim-undoes-refusal", "a SIM's prompt releases no declined claim", "identity/oidc/callouts.go",
 		[]edit{{"without(r.Approval.Claims, r.Declined...)", "without(r.Approval.Claims)"}},
 		"identity/oidc", "TestNoLoginUndoesARefusal"},

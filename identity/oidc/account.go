@@ -50,6 +50,7 @@ func (p *accountPages) mount(mux *http.ServeMux) {
 	for name, change := range map[string]accountChange{
 		"end-session":        p.endSession,
 		"withdraw":           p.withdraw,
+		"ask-again":          p.askAgain,
 		"edit-key":           p.editKey,
 		"lost":               p.reportLost,
 		"revoke-credentials": p.revokeCredentials,
@@ -141,6 +142,13 @@ func (p *accountPages) showAccount(w http.ResponseWriter, r *http.Request) error
 		ReadOnly: a.key.CoolingOff(p.cfg.Now()), Keys: p.keysOf(a), OffersCredentials: p.wallets != nil}
 	if page.Apps, err = p.consentedApps(r, a); err != nil {
 		return err
+	}
+	refusals, err := p.cfg.Persons.Refusals(r.Context(), a.person.DID)
+	if err != nil {
+		return err
+	}
+	for _, refusal := range refusals {
+		page.Declined = append(page.Declined, pages.DeclinedClaim(refusal))
 	}
 	if page.Browsers, err = p.browsersOf(r.Context(), a); err != nil {
 		return err
@@ -245,6 +253,13 @@ func (p *accountPages) consentedApps(r *http.Request, a *account) (list []pages.
 	}
 	for _, receipt := range receipts {
 		c := receipt.Consent
+		_, removed, err := apps.Find(p.cfg.Ledger, c.ClientID)
+		if err != nil {
+			return nil, err
+		}
+		if removed { // The consent allows nothing, and the service withdraws it later.
+			continue
+		}
 		i := slices.IndexFunc(list, func(app pages.App) bool { return app.ID == c.ClientID })
 		if i < 0 {
 			signed := receipt.Approval // The app may have changed its name since.
@@ -263,7 +278,20 @@ func (p *accountPages) withdraw(ctx context.Context, r *http.Request, a *account
 	if app == "" {
 		return reason.New(reason.BadRequest, "")
 	}
-	return withdrawConsents(ctx, p.cfg.Persons, a.person.DID, app, func(login.Consent) bool { return true })
+	receipts, err := p.cfg.Persons.Consents(ctx, a.person.DID, app)
+	if err != nil {
+		return err
+	}
+	return withdrawConsents(ctx, p.cfg.Persons, a.person.DID, receipts)
+}
+
+// askAgain takes a refusal back. No consent has the claim, so the next login that wants it asks the person.
+func (p *accountPages) askAgain(ctx context.Context, r *http.Request, a *account) error {
+	sector, claim := r.PostFormValue("sector"), r.PostFormValue("declined")
+	if !hostPattern.MatchString(sector) || !slices.Contains(Claims(), claim) {
+		return reason.New(reason.BadRequest, "")
+	}
+	return p.cfg.Persons.ForgetRefusals(ctx, a.person.DID, sector, claim)
 }
 
 // editKey renames a key, removes it, or cancels its removal. The form's button says which.

@@ -183,7 +183,7 @@ func TestRequiredGroup(t *testing.T) {
 	o.update(person.Change{Person: aliceNumber, AddGroups: []string{"staff", "admins"}})
 	tokens := wiki.redeem(b.open(wiki.authorizeURL("openid groups")).approveAll(alice, aliceNumber).result("code"))
 	expectGroups(wiki.claims(tokens), "[admins staff]")
-	quiz := o.register(Registration{})
+	quiz := o.register(Registration{RedirectURIs: []string{"https://quiz.example/cb"}}) // in a sector of its own
 	expectGroups(quiz.claims(quiz.signIn(alice, aliceNumber, "openid groups address", "groups")), "<nil>")
 	shopping := shop.signIn(alice, aliceNumber, "openid groups")
 	expectGroups(shop.claims(shop.signIn(alice, aliceNumber, "openid profile")), "<nil>")

@@ -50,7 +50,7 @@ func (ap *approvals) requestTo(ctx context.Context, who *person.Person, s *sessi
 	if err != nil {
 		return nil, err
 	}
-	r.Declined, err = ap.stillDeclined(ctx, who, s, r.Approval.Claims)
+	r.Declined, err = declinedAt(ctx, ap.cfg, who.DID, s.Ask.ClientID, r.Approval.Claims)
 	if err != nil {
 		return nil, err
 	}
@@ -195,6 +195,12 @@ func (ap *approvals) approve(
 		s.conclude(who.DID, audittrail.ResultOf(err), "method="+s.Method)
 		return cmp.Or(ap.cfg.Trail.Write(ctx, *s.outcome), err)
 	}
+	identifies := s.Personal && s.DID != who.DID // The person has yet to see a consent screen of their own.
+	if r.Kind == phone.SignIn && !identifies {
+		if err := ap.checkRefusals(ctx, s, who, a); err != nil {
+			return err
+		}
+	}
 	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, s.Flow, now), Time: now.Unix()}
 	if s.Subject, err = ap.subjects.of(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
 		return err
@@ -206,7 +212,7 @@ func (ap *approvals) approve(
 		return cmp.Or(ap.sessions.deny(ctx, s), unmet)
 	}
 	switch {
-	case s.Personal && s.DID != who.DID: // The person has yet to see a consent screen of their own.
+	case identifies:
 		d, err := ap.remembered(ctx, who, &s.Ask)
 		if err != nil {
 			return err
@@ -226,7 +232,7 @@ func (ap *approvals) approve(
 	default:
 		signed := login.SignedApproval{Approval: r.Approved(a.Consent), Key: key.Key, Signature: a.Signature}
 		s.Local.ConsentID, err = ap.recordConsent(ctx, s,
-			&person.Authentication{Person: who, Key: key, Signed: signed}, a.Consent)
+			&person.Authentication{Person: who, Key: key, Signed: signed}, a.Consent, a.TurnedOn)
 		s.Local.Claims, s.Scopes = a.Consent.Claims, grantedScopes(s.Ask.Scopes, a.Consent.Claims)
 		if slices.Contains(a.Consent.Claims, phone.ProofClaim) {
 			s.Local.Signed = &signed
@@ -237,7 +243,6 @@ func (ap *approvals) approve(
 	}
 	s.DID, s.target, s.sender, s.purgeAt = who.DID, "", "", s.AskedAt.Add(pageLifetime)
 	s.Offered, s.Declined = nil, nil
-	s.TurnedOn = nil
 	s.advance(stateApproved, now.Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
 	return ap.sessions.save(ctx, s)
@@ -270,8 +275,17 @@ func (ap *approvals) addPasskey(ctx context.Context, s *session, who *person.Per
 }
 
 // approveByToken approves a new session for a person whom the operator has identified itself. The login has neither a
-// key nor a consent.
+// key nor a consent. It fails with reason.ApprovalRequired if the person must be asked.
 func (ap *approvals) approveByToken(ctx context.Context, s *session, who *person.Person) (err error) {
+	if who.Porting != nil && len(claimsOf(s.Ask.Scopes)) > 0 { // They may have declined at their former operator.
+		d, err := ap.remembered(ctx, who, &s.Ask)
+		if err != nil {
+			return err
+		}
+		if d.consentID == "" {
+			return reason.New(reason.ApprovalRequired, "")
+		}
+	}
 	if err := ap.sessions.countApproval(who.DID + " " + s.Ask.ClientID); err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ func (p *signInPages) finishAssertion(w http.ResponseWriter, r *http.Request, s 
 		return reason.New(reason.WrongPerson, "")
 	}
 	answer.Consent = result.State
+	answer.TurnedOn = s.Declined // The screen showed these turned off, so only the person can have ticked one.
 	if err := p.approvals.approve(r.Context(), s, request, who, answer); err != nil && s.State != stateDenied {
 		return err
 	}

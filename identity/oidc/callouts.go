@@ -75,7 +75,7 @@ func (p *prompter) announce(ctx context.Context, s *session, number string) (err
 			return err
 		}
 		if e.Data.Prompt = promptOf(r); s.ByPasskey {
-			e.Data.URL = p.cfg.Issuer + approvalPath + s.id
+			e.Data.URL = p.cfg.Issuer + approvalPath + p.hasher.approvalToken(s)
 		}
 	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App:
 		// A request that takes no pass to the SIM must not count.
@@ -123,7 +123,7 @@ func (p *prompter) promptSIM(s session, number string) {
 		err := p.askSIM(p.prompts.ctx, &s, number)
 		if err != nil && p.prompts.ctx.Err() == nil &&
 			!is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak,
-				reason.WrongPerson, reason.WrongMatchingCode, reason.KeyCoolingOff) {
+				reason.WrongPerson, reason.WrongMatchingCode, reason.KeyCoolingOff, reason.ApprovalMismatch) {
 			p.cfg.Logger.Warn("cannot ask a SIM to approve a login", "error", err)
 		}
 	})

@@ -18,7 +18,7 @@ import (
 
 const (
 	tokenHint    = "operatortoken:" // starts a login_hint in the CAMARA security profile
-	approvalPath = "/approve/"      // followed by a session's id
+	approvalPath = "/approve/"      // followed by hasher.approvalToken
 	answeredPath = "/answered"
 )
 
@@ -53,7 +53,7 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		return pr.responder.protocolError(err)
 	}
 	s := pr.sessions.draft(flowCIBA, a)
-	s.Declined, err = pr.approvals.stillDeclined(ctx, who, s, claimsOf(a.Scopes))
+	s.Declined, err = declinedAt(ctx, pr.cfg, who.DID, a.ClientID, claimsOf(a.Scopes))
 	if err != nil {
 		return pr.responder.protocolError(err)
 	}
@@ -69,7 +69,10 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
 	// A token proves only the number, so it opens no app that requires a group. Nor does it undo a refusal.
 	if byToken && a.tokenSuffices() && x.app.Group == "" && len(s.Declined) == 0 && !pr.cfg.Persons.SIMCoolingOff(who) {
-		return pr.responder.protocolError(pr.approvals.approveByToken(ctx, s, who))
+		err := pr.approvals.approveByToken(ctx, s, who)
+		if !is(err, reason.ApprovalRequired) {
+			return pr.responder.protocolError(err)
+		}
 	}
 	s.ByPasskey = s.Code == "" && pr.prompter.offers(methodPasskey) && pr.cfg.Phones.Webhook != nil &&
 		a.accepts(ACRRemotePasskey, ACRCoolingOff) && who.HasPasskey()
@@ -102,7 +105,7 @@ func (p *signInPages) showApproval(w http.ResponseWriter, r *http.Request, s *se
 	if err != nil {
 		return err
 	}
-	frame.Path = approvalPath + s.id
+	frame.Path = approvalPath + p.hasher.approvalToken(s)
 	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(frame, s.Declined)})
 	return nil
 }
@@ -110,11 +113,12 @@ func (p *signInPages) showApproval(w http.ResponseWriter, r *http.Request, s *se
 func (p *signInPages) mountApproval(mux *http.ServeMux) {
 	waiting := func(h func(http.ResponseWriter, *http.Request, *session) error) handler {
 		return func(w http.ResponseWriter, r *http.Request) error {
-			s, err := p.sessions.get(r.Context(), r.PathValue("id"))
+			token := r.PathValue("id")
+			s, err := p.sessions.named(r.Context(), token)
 			if err != nil {
 				return err
 			}
-			if !s.ByPasskey || s.State != stateWaiting {
+			if !matches(digest(p.hasher.approvalToken(s)), token) || !s.ByPasskey || s.State != stateWaiting {
 				return reason.New(reason.LoginNotPending, "")
 			}
 			s.Method = methodPasskey

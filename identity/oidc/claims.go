@@ -46,6 +46,15 @@ var choices = []choice{
 	{phone.ProofClaim, phone.ProofClaim, nil},
 }
 
+// Claims returns the names of all claims that a person can release or decline.
+func Claims() []string {
+	var scopes []string
+	for _, c := range slices.Concat(choices, camaraChoices) {
+		scopes = append(scopes, c.scope)
+	}
+	return claimsOf(scopes)
+}
+
 // claimsOf returns the claims that scopes ask for.
 func claimsOf(scopes []string) (claims []string) {
 	for _, c := range slices.Concat(choices, camaraChoices) {

@@ -10,14 +10,16 @@ package oidc
 // A card answers only once, because each prompt counts against the number. Its consent screen comes first, and lists
 // all that the app asks for.
 //
-// A declined claim stays declined until the person turns it on, on a screen that showed it turned off. A card's screen
-// knows only what was declined in its browser, so a box that was ticked from the start does not undo a refusal.
+// A declined claim stays declined at all apps of a sector, until the person turns it on in a place that only they
+// control: in their phone's app, on a passkey's screen, or on the account page. A card's consent screen cannot undo a
+// refusal, because the app itself may be the browser that fills it in.
 
 import (
 	"bytes"
 	"context"
 	"slices"
 
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
@@ -34,24 +36,6 @@ type decision struct {
 	declined  []string // the claims that the person turned off when they were last asked
 }
 
-// decide applies a person's consents to one app, newest first, to a request. A consent covers the request only if it
-// lasts until the login's tokens expire, and its key has not been removed. It does not cover a claim that the person
-// has gained since. A consent that has ended covers nothing, but its refusals still count.
-func decide(receipts []person.PastConsent, who *person.Person, scopes []string, until int64) (d decision) {
-	var answered []string
-	for _, r := range receipts {
-		c := r.Consent
-		offered := without(claimsOf(c.Scopes), r.Lacking...)
-		d.declined = append(d.declined, without(offered, slices.Concat(c.Claims, answered)...)...)
-		answered = append(answered, without(offered, answered...)...)
-		if r.Current && d.consentID == "" && c.Purpose == purposeOf(scopes) && subset(scopes, c.Scopes) &&
-			subset(heldClaims(who, scopes), offered) && who.Key(r.Key.ID()) != nil && until < c.Expires {
-			d.consentID, d.claims = c.ID, without(intersect(claimsOf(scopes), c.Claims), d.declined...)
-		}
-	}
-	return d
-}
-
 // heldClaims returns the claims that scopes ask for and that a person has. Everybody has a list of groups, because an
 // app is also told that the list is empty.
 func heldClaims(who *person.Person, scopes []string) []string {
@@ -66,24 +50,64 @@ func heldClaims(who *person.Person, scopes []string) []string {
 	})
 }
 
-// remembered returns what a person has decided about a request.
+// remembered returns what a person has decided about a request. A consent covers the request only if it lasts until the
+// login's tokens expire, and its key has not been removed. It must also have each claim that the person has and has not
+// declined. So they are asked about a claim that they have gained, or whose refusal they have taken back.
 func (ap *approvals) remembered(ctx context.Context, who *person.Person, a *ask) (decision, error) {
-	receipts, err := ap.cfg.Persons.ConsentHistory(ctx, who.DID, a.ClientID)
-	return decide(receipts, who, a.Scopes, ap.cfg.Now().Add(grantLifetime(a.Scopes)).Unix()), err
+	declined, err := declinedAt(ctx, ap.cfg, who.DID, a.ClientID, claimsOf(a.Scopes))
+	if err != nil {
+		return decision{}, err
+	}
+	return ap.decide(ctx, who, a, declined)
 }
 
-// stillDeclined returns those of some claims that a person has declined before, and has not turned on in this session.
-func (ap *approvals) stillDeclined(
-	ctx context.Context, who *person.Person, s *session, claims []string,
-) ([]string, error) {
+// decide is remembered for a given list of declined claims.
+func (ap *approvals) decide(ctx context.Context, who *person.Person, a *ask, declined []string) (decision, error) {
+	receipts, err := ap.cfg.Persons.Consents(ctx, who.DID, a.ClientID)
+	if err != nil {
+		return decision{}, err
+	}
+	until := ap.cfg.Now().Add(grantLifetime(a.Scopes)).Unix()
+	needed := without(heldClaims(who, a.Scopes), declined...)
+	for _, r := range receipts {
+		c := r.Consent
+		fits := c.Purpose == purposeOf(a.Scopes) && subset(a.Scopes, c.Scopes) && subset(needed, c.Claims)
+		if fits && who.Key(r.Key.ID()) != nil && until < c.Expires {
+			claims := without(intersect(claimsOf(a.Scopes), c.Claims), declined...)
+			return decision{consentID: c.ID, claims: claims, declined: declined}, nil
+		}
+	}
+	return decision{declined: declined}, nil
+}
+
+// declinedAt returns those of some claims that a person has declined in an app's sector.
+func declinedAt(ctx context.Context, cfg *Config, did, clientID string, claims []string) ([]string, error) {
 	if len(claims) == 0 {
 		return nil, nil
 	}
-	d, err := ap.remembered(ctx, who, &s.Ask)
+	app, err := apps.Lookup(cfg.Ledger, clientID)
 	if err != nil {
 		return nil, err
 	}
-	return without(intersect(claims, d.declined), s.TurnedOn...), nil
+	declined, err := cfg.Persons.Declined(ctx, did, app.Sector)
+	if err != nil {
+		return nil, err
+	}
+	return intersect(claims, declined), nil
+}
+
+// checkRefusals denies a session if its answer releases a declined claim that the person has not turned on. That
+// happens if they declined it after this prompt was shown. The provider cannot remove a claim from a signed consent.
+func (ap *approvals) checkRefusals(ctx context.Context, s *session, who *person.Person, a phone.Answer) error {
+	declined, err := declinedAt(ctx, ap.cfg, who.DID, s.Ask.ClientID, without(a.Consent.Claims, a.TurnedOn...))
+	if err != nil || len(declined) == 0 {
+		return err
+	}
+	s.conclude(who.DID, reason.ApprovalMismatch.String(), "method="+s.Method)
+	if err := ap.sessions.deny(ctx, s); err != nil {
+		return err
+	}
+	return reason.New(reason.ApprovalMismatch, "it would share %s, which you have declined; sign in again", declined[0])
 }
 
 // needsScreen reports whether the person must see the consent screen. A program on the device could pose as an
@@ -118,46 +142,78 @@ func checkConsent(r *phone.Request, c *login.Consent) error {
 	return reason.New(reason.ApprovalMismatch, "the consent does not fit the request")
 }
 
-// recordConsent returns the id of a consent that covers a session's login. It writes to the ledger only if the person's
-// choice is new. It withdraws the earlier consents that have a claim which the person now declines, because their
-// tokens would go on releasing it.
+// recordConsent returns the id of a consent that covers a session's login, and updates the person's refusals. It writes
+// to the ledger only if the person's choice is new.
 func (ap *approvals) recordConsent(
-	ctx context.Context, s *session, a *person.Authentication, c *login.Consent,
+	ctx context.Context, s *session, a *person.Authentication, c *login.Consent, turnedOn []string,
 ) (string, error) {
-	var lacking []string
-	if s.Personal {
-		lacking = without(claimsOf(c.Scopes), s.Offered...)
-	}
-	declined := without(claimsOf(c.Scopes), slices.Concat(c.Claims, lacking)...)
-	err := withdrawConsents(ctx, ap.cfg.Persons, a.Person.DID, s.Ask.ClientID, func(old login.Consent) bool {
-		return len(intersect(old.Claims, declined)) > 0
-	})
+	app, err := apps.Lookup(ap.cfg.Ledger, s.Ask.ClientID)
 	if err != nil {
 		return "", err
 	}
-	d, err := ap.remembered(ctx, a.Person, &s.Ask)
+	shown := claimsOf(c.Scopes)
+	if s.Personal {
+		shown = s.Offered
+	}
+	before, err := declinedAt(ctx, ap.cfg, a.Person.DID, s.Ask.ClientID, shown)
+	if err != nil {
+		return "", err
+	}
+	declined := without(shown, c.Claims...)
+	added := without(declined, before...)
+	number := []string{"phone_number", claimSIMNumber} // These are two names for one fact.
+	if len(intersect(added, number)) > 0 {
+		added = append(added, without(number, c.Claims...)...)
+	}
+	if err := ap.decline(ctx, a.Person.DID, app.Sector, added); err != nil {
+		return "", err
+	}
+	d, err := ap.decide(ctx, a.Person, &s.Ask, declined)
 	if err != nil {
 		return "", err
 	}
 	sameClaims := subset(d.claims, c.Claims) && subset(c.Claims, d.claims)
-	if d.consentID != "" && sameClaims && subset(declined, d.declined) {
-		return d.consentID, nil
+	if d.consentID == "" || !sameClaims {
+		if err := ap.cfg.Persons.GiveConsent(ctx, a, *c); err != nil {
+			return "", err
+		}
+		d.consentID = c.ID
 	}
-	return c.ID, ap.cfg.Persons.GiveConsent(ctx, a, *c, lacking...)
+	err = ap.cfg.Persons.ForgetRefusals(ctx, a.Person.DID, app.Sector, intersect(c.Claims, turnedOn)...)
+	return d.consentID, err
 }
 
-// withdrawConsents withdraws those of a person's consents to an app that match, which ends their logins.
-func withdrawConsents(
-	ctx context.Context, persons *person.Service, did, app string, match func(login.Consent) bool,
-) error {
-	receipts, err := persons.Consents(ctx, did, app)
+// decline records new refusals, and withdraws the consents in the sector that have one of these claims.
+func (ap *approvals) decline(ctx context.Context, did, sector string, claims []string) error {
+	if len(claims) == 0 {
+		return nil
+	}
+	receipts, err := ap.cfg.Persons.Consents(ctx, did, "")
+	if err != nil {
+		return err
+	}
+	var outdated []login.Receipt
 	for _, r := range receipts {
-		if !match(r.Consent) {
-			continue
+		app, _, err := apps.Find(ap.cfg.Ledger, r.Consent.ClientID)
+		if err != nil {
+			return err
 		}
+		if app.Sector == sector && len(intersect(r.Consent.Claims, claims)) > 0 {
+			outdated = append(outdated, r)
+		}
+	}
+	if err := withdrawConsents(ctx, ap.cfg.Persons, did, outdated); err != nil {
+		return err
+	}
+	return ap.cfg.Persons.Decline(ctx, did, sector, claims...)
+}
+
+// withdrawConsents withdraws some of a person's consents, which ends their logins.
+func withdrawConsents(ctx context.Context, persons *person.Service, did string, receipts []login.Receipt) error {
+	for _, r := range receipts {
 		if err := persons.WithdrawConsent(ctx, did, r.Consent.ID); err != nil && !is(err, reason.WithdrawalPending) {
 			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -3,6 +3,8 @@ package oidc
 import (
 	"maps"
 	"math/rand/v2"
+	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A chooser is a person who answers consent screens. They usually leave a box as the screen shows it.
@@ -52,7 +55,7 @@ func (b *tab) boxes() map[string]bool {
 	return boxes
 }
 
-// TestNoLoginUndoesARefusal signs one person in to one app in random ways, with random scopes. The app must get no
+// TestNoLoginUndoesARefusal signs one person in to the apps of a sector, in random ways. An app must get no
 // claim that the person has turned off, until they turn it on again. Then it must get that claim.
 func TestNoLoginUndoesARefusal(t *testing.T) {
 	t.Parallel()
@@ -72,12 +75,20 @@ func TestNoLoginUndoesARefusal(t *testing.T) {
 	}
 	byCard := func(b *tab, scope string) object {
 		b.open(shop.authorizeURL(scope)+"&prompt=login").submit("start", "method", "phone", "phone", aliceNumber)
-		on, _ := c.answer(b.boxes())
+		before := maps.Clone(c.declined)
+		on, off := c.answer(b.boxes())
+		c.turnedOn = nil // Nobody has authenticated on this screen, so it can only add refusals.
+		c.declined = before
+		for _, claim := range off {
+			c.declined[claim] = true
+		}
 		b.enter(aliceNumber, on...)
 		alice.approve()
 		return shop.arrived(b.open(b.url))
 	}
 	usual := newTab()
+	sector := []*app{shop, o.register(Registration{})}
+	claims := strings.Fields("name birthdate email phone_number")
 	ways := map[string]func(scope string) object{
 		"a passkey": func(scope string) object { return byPasskey(shop.authorizeURL(scope)) },
 		"a passkey with prompt=consent": func(scope string) object {
@@ -89,6 +100,33 @@ func TestNoLoginUndoesARefusal(t *testing.T) {
 		},
 		"a card in the usual browser": func(scope string) object { return byCard(usual, scope) },
 		"a card in a new browser":     func(scope string) object { return byCard(newTab(), scope) },
+		"a card in the app's own browser": func(scope string) object {
+			b := newTab().open(shop.authorizeURL(scope))
+			forged := &http.Cookie{Name: declinedCookie + shop.ID, Value: strings.Join(claims, ".")}
+			b.Jar.SetCookies(testkit.Must(url.Parse(b.url)), []*http.Cookie{forged})
+			b.enter(aliceNumber, claims...)
+			alice.approve()
+			return shop.arrived(b.open(b.url))
+		},
+		"a prompt from before a refusal": func(scope string) object {
+			started := shop.ask(aliceNumber, scope)
+			old := alice.request()
+			byPasskey(shop.authorizeURL(scope) + "&prompt=consent")
+			c.turnedOn = nil
+			if err := alice.Approve(t.Context(), old, phone.Choice{}); err != nil {
+				expect(t, err, reason.ApprovalMismatch)
+				has(t, shop.poll(started), "error", "access_denied")
+				o.visitWithCard(alice) // Otherwise the denied request would count against the app for a day.
+				return shop.claims(shop.signIn(alice, aliceNumber, scope))
+			}
+			return shop.claims(shop.poll(started))
+		},
+		"a passkey after the account page": func(string) object {
+			claim := claims[c.random.IntN(len(claims))]
+			o.visitWithCard(alice).submit("ask-again", "sector", shop.Sector, "declined", claim)
+			c.declined[claim] = false
+			return byPasskey(shop.authorizeURL(everyScope))
+		},
 		"CIBA with the phone's app": func(scope string) object {
 			started := shop.ask(aliceNumber, scope)
 			r := alice.request()
@@ -126,9 +164,10 @@ func TestNoLoginUndoesARefusal(t *testing.T) {
 	for _, way := range steps {
 		scope := "openid " + scopes[c.random.IntN(len(scopes))]
 		c.turnedOn = nil
+		shop = sector[c.random.IntN(len(sector))]
 		got := ways[way](scope)
 		t.Logf("%s, for %s: declined %v", way, scope, c.declined)
-		for _, claim := range strings.Fields("name birthdate email phone_number") {
+		for _, claim := range claims {
 			if c.declined[claim] && got[claim] != nil {
 				t.Fatalf("the app has got %s, which the person has declined", claim)
 			}
@@ -138,7 +177,7 @@ func TestNoLoginUndoesARefusal(t *testing.T) {
 		}
 		o.prompter.prompts.running.Wait()
 		systems.delivered()
-		o.skip(time.Minute) // The service limits a person's approvals in ten minutes.
+		o.skip(pageLifetime) // The service limits a person's requests in this period.
 	}
 }
 
@@ -153,9 +192,9 @@ func TestRefusalOutlastsItsConsent(t *testing.T) {
 }
 
 // A person who has only a SIM's prompt has no other place in which to change their mind.
-func TestBrowserLearnsWhatWasDeclinedElsewhere(t *testing.T) {
+func TestAccountPageUndoesARefusal(t *testing.T) {
 	t.Parallel()
-	_, alice, shop := setup(t)
+	o, alice, shop := setup(t)
 	shop.signIn(alice, aliceNumber, "openid phone", "phone_number")
 	b := newTab()
 	signIn := func(scope, screen string, claims ...string) object {
@@ -166,6 +205,14 @@ func TestBrowserLearnsWhatWasDeclinedElsewhere(t *testing.T) {
 	}
 	has(t, signIn("openid phone", "phone_number", "phone_number"), "phone_number", nil)
 	signIn("openid email", "email", "email")
+	has(t, signIn("openid phone", "-phone_number", "phone_number"), "phone_number", nil)
+	b.open(shop.authorizeURL("openid phone"))
+	has(t, shop.arrived(b), "phone_number", nil)
+
+	page := o.visitWithCard(alice)
+	page.shows(t, http.StatusOK, `name="declined" value="phone_number"`)
+	page.submit("ask-again", "sector", shop.Sector, "declined", "phone_number")
+	b.open(shop.authorizeURL("openid phone")).shows(t, http.StatusOK, `id="by-phone"`) // No consent covers it now.
 	has(t, signIn("openid phone", "-phone_number", "phone_number"), "phone_number", aliceNumber)
 	has(t, signIn("openid phone", "phone_number", "phone_number"), "phone_number", aliceNumber)
 }
@@ -181,4 +228,80 @@ func TestOperatorTokenUndoesNoRefusal(t *testing.T) {
 	has(t, bank.claims(bank.poll(started)), "acr", ACRNetwork)
 	started = bank.post(cibaPath, "login_hint", tokenHint+"second", "scope", scope)
 	has(t, bank.poll(started), "error", "authorization_pending")
+}
+
+const readNumber = "openid number-verification:device-phone-number:read"
+
+// tokenLogin starts a login with an operator token, and polls once.
+func (a *app) tokenLogin(token string) object {
+	return a.poll(a.post(cibaPath, "login_hint", tokenHint+token, "scope", readNumber))
+}
+
+func TestDeclinedNumberHasNoOtherName(t *testing.T) {
+	t.Parallel()
+	for claim, scope := range map[string]string{"phone_number": "openid phone", claimSIMNumber: readNumber} {
+		w := newWorld(t)
+		w.skip(-100 * time.Hour) // Access tokens expire by the real clock, so the cooling-off period lies in the past.
+		o := w.operator("op-one")
+		alice := o.enrol(aliceNumber, "Alice")
+		w.skip(100 * time.Hour)
+		bank := o.register(Registration{})
+		o.connect(true).answers(says(callout.TokenAnswer{Result: callout.Valid, Phone: aliceNumber}))
+		has(t, bank.camara(bank.tokenLogin("first"), numberPath, ""), "devicePhoneNumber", aliceNumber)
+		earlier := bank.tokenLogin("second")
+		bank.signIn(alice, aliceNumber, scope, claim)
+		has(t, bank.camara(earlier, numberPath, ""), "code", "UNAUTHENTICATED")
+		has(t, bank.claims(bank.signIn(alice, aliceNumber, "openid phone")), "phone_number", nil)
+		has(t, bank.tokenLogin("third"), "error", "authorization_pending")
+	}
+}
+
+func TestPortedPersonIsAskedAgain(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	one, two := w.operator("op-one"), w.operator("op-two")
+	alice, bank := one.enrol(aliceNumber, "Alice"), two.register(Registration{})
+	testkit.Must(two.PortIn(t.Context(), alice.porting(two, nil)))
+	two.update(person.Change{Person: alice.did, Claims: map[string]any{"email": "alice@mail.example"}})
+	two.connect(true).answers(says(callout.TokenAnswer{Result: callout.Valid, Phone: aliceNumber}))
+	w.skip(person.DefaultCoolingOff + time.Minute)
+	has(t, bank.tokenLogin("first"), "error", "authorization_pending")
+	two.phoneWith(alice.did, alice.card).approve()
+	has(t, bank.claims(bank.tokenLogin("second")), "acr", ACRNetwork)
+}
+
+func TestConsentsAreBoundedAndRefusalsStay(t *testing.T) {
+	t.Parallel()
+	o, alice, shop := setup(t)
+	shop.signIn(alice, aliceNumber, "openid profile", "name")
+	for i := range person.MaxConsents + 2 {
+		o.skip(time.Second)
+		shop.signIn(alice, aliceNumber, "openid dpv:A"+strings.Repeat("a", i))
+	}
+	if n := len(testkit.Must(o.cfg.Persons.Consents(t.Context(), alice.did, shop.ID))); n != person.MaxConsents {
+		t.Errorf("a login reads %d consents", n)
+	}
+	has(t, shop.claims(shop.signIn(alice, aliceNumber, "openid profile")), "name", nil)
+	other := o.register(Registration{RedirectURIs: []string{"https://other.example/cb"}})
+	has(t, other.claims(other.signIn(alice, aliceNumber, "openid profile")), "name", "Alice")
+}
+
+func TestAppCannotOpenItsApprovalPage(t *testing.T) {
+	t.Parallel()
+	o, alice, shop := setup(t)
+	o.endorsedPasskey(alice)
+	systems := o.connect(true)
+	known := shop.ask(aliceNumber, "openid phone").text("auth_req_id")
+	for _, guess := range []string{known, known[:idLength]} {
+		newTab().open(o.cfg.Issuer+approvalPath+guess).shows(t, http.StatusBadRequest, "login-not-pending")
+	}
+	newTab().open(systems.only(callout.LoginRequest).URL).shows(t, http.StatusOK, "phone_number")
+}
+
+func TestAccountPageOmitsARemovedApp(t *testing.T) {
+	t.Parallel()
+	o, alice, shop := setup(t)
+	shop.signIn(alice, aliceNumber, "openid")
+	testkit.Check(t, o.RemoveApp(t.Context(), shop.ID))
+	o.visitWithCard(alice).shows(t, http.StatusOK, `id="no-apps"`)
 }

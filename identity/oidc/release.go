@@ -131,6 +131,14 @@ func (rl *releaser) releaseLocally(ctx context.Context, s *session, withProof bo
 	if err != nil {
 		return nil, err
 	}
+	// A refusal withdraws consents, but an operator token has none, and another login may have been under way.
+	declined, err := declinedAt(ctx, rl.cfg, s.DID, s.Ask.ClientID, s.Local.Claims)
+	if err != nil {
+		return nil, err
+	}
+	if len(declined) > 0 {
+		return nil, reason.New(reason.LoginEnded, "")
+	}
 	receipt := new(login.Receipt)
 	if s.Method != methodToken {
 		if receipt, err = rl.cfg.Persons.Consent(ctx, s.DID, s.Local.ConsentID); err != nil {

@@ -81,6 +81,7 @@ func samplePages() map[string]pages.Page {
 			Browsers: []pages.Browser{
 				{KeyKind: "card", SignedIn: day, Origins: []string{origin}, Current: true},
 			},
+			Declined: []pages.DeclinedClaim{{Sector: "shop.example", Claim: "groups"}},
 			Apps: []pages.App{{Name: "Demo shop", Origin: origin,
 				Consents: []pages.GrantedConsent{{Purpose: asking.Summary.Purpose,
 					Claims: []string{"name", "phone_number"}, From: day, Until: day}}}},

@@ -82,8 +82,6 @@ type session struct {
 	// screen lists the claims in Offered, and those in Declined start turned off. So they do on the approval page.
 	Personal bool     `json:"personal,omitempty"`
 	Declined []string `json:"declined,omitempty"`
-	// TurnedOn has the claims that a card's consent screen showed turned off, and that the person has turned on.
-	TurnedOn []string `json:"turned_on,omitempty"`
 
 	DID     string    `json:"did,omitempty"`
 	Subject string    `json:"subject,omitempty"` // the pairwise identifier

@@ -177,7 +177,6 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 		}
 	}
 	offered := intersect(asked, r.PostForm["claim"])
-	s.TurnedOn = intersect(offered, declinedIn(r, s))
 	switch err := p.askFromBrowser(r, s, method, number, offered); {
 	case is(err, reason.LoginFlood):
 		return refuse(http.StatusTooManyRequests, "flood")
@@ -231,6 +230,7 @@ func (p *signInPages) showConsent(
 }
 
 // declinedIn returns what was last declined in this browser. It serves a screen for a person who is not known yet.
+// Anybody can forge the cookie, so it decides only which boxes start turned off.
 func declinedIn(r *http.Request, s *session) []string {
 	return strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
 }

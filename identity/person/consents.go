@@ -14,17 +14,13 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-// A Receipt is a signed consent, and what the operator knows about its choice of claims.
-type Receipt struct {
-	login.Receipt
-	// Lacking has the claims that the app asked for and the person did not have. The person has not declined those.
-	Lacking []string `json:"lacking,omitempty"`
-}
+// MaxConsents is how many consents a person can have at one app. Every login reads them, so the number needs a bound.
+const MaxConsents = 32
 
 // GiveConsent keeps the receipt of a consent and records its commitment on the ledger. The login's approval must carry
-// that commitment. Repeating the call is safe. For lacking, see Receipt.
-func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Consent, lacking ...string) error {
-	receipt := Receipt{login.Receipt{Consent: c, SignedApproval: a.Signed}, lacking}
+// that commitment. It withdraws the oldest consents beyond MaxConsents. Repeating the call is safe.
+func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Consent) error {
+	receipt := login.Receipt{Consent: c, SignedApproval: a.Signed}
 	if !login.ValidID(c.ID) || len(c.Salt) < 16 {
 		return reason.New(reason.BadPersonData, "a consent needs an id from login.NewID and a salt from login.NewSalt")
 	}
@@ -33,6 +29,9 @@ func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Co
 	}
 	encoded, err := json.Marshal(receipt)
 	if err != nil {
+		return err
+	}
+	if err := s.makeRoomFor(ctx, a.Person.DID, c); err != nil {
 		return err
 	}
 	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_consents (id, did, client_id, receipt, issued_at)
@@ -52,9 +51,26 @@ func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Co
 	return err
 }
 
+// makeRoomFor withdraws a person's oldest consents to an app, so that at most MaxConsents remain with the new one.
+func (s *Service) makeRoomFor(ctx context.Context, did string, c login.Consent) error {
+	ids, err := store.Collect(ctx, s.reads, store.Single[string], `SELECT id FROM person_consents
+		WHERE did = $1 AND withdrawn = 0 AND client_id = $2 AND id <> $3 ORDER BY issued_at DESC`,
+		did, c.ClientID, c.ID)
+	if err != nil {
+		return fmt.Errorf("listing the consents: %w", err)
+	}
+	for _, id := range ids[min(len(ids), MaxConsents-1):] {
+		err := s.WithdrawConsent(ctx, did, id)
+		if err != nil && !is(err, reason.WithdrawalPending) {
+			return err
+		}
+	}
+	return nil
+}
+
 // Consents returns the receipts of a person's current consents, newest first. An empty clientID selects all apps. It
 // sends no request to the ledger.
-func (s *Service) Consents(ctx context.Context, did, clientID string) ([]Receipt, error) {
+func (s *Service) Consents(ctx context.Context, did, clientID string) ([]login.Receipt, error) {
 	return s.currentConsents(ctx, `(client_id = $2 OR $2 = '')`, did, clientID)
 }
 
@@ -68,36 +84,7 @@ func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, 
 	if len(receipts) == 0 {
 		return nil, reason.New(reason.ConsentNotCurrent, "")
 	}
-	return &receipts[0].Receipt, nil
-}
-
-// A PastConsent is a consent that a person has signed, and that may have ended since.
-type PastConsent struct {
-	Receipt
-	Current bool // it is on the ledger, and is neither withdrawn nor expired
-}
-
-// ConsentHistory returns all of a person's consents to an app, newest first. A consent that has ended allows nothing,
-// but still shows what the person has declined. ConsentHistory sends no request to the ledger.
-func (s *Service) ConsentHistory(ctx context.Context, did, clientID string) ([]PastConsent, error) {
-	columns := func(c *PastConsent) []any { return []any{store.JSON(&c.Receipt), &c.Current} }
-	history, err := store.Collect(ctx, s.reads, columns, `SELECT receipt, withdrawn = 0 FROM person_consents
-		WHERE did = $1 AND client_id = $2 ORDER BY issued_at DESC`, did, clientID)
-	if err != nil {
-		return nil, fmt.Errorf("reading the consents: %w", err)
-	}
-	for i, c := range history {
-		if !c.Current {
-			continue
-		}
-		err := consent.Check(s.cfg.Ledger, &c.Consent, s.cfg.now())
-		if is(err, reason.ConsentNotCurrent) {
-			history[i].Current = false
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return history, nil
+	return &receipts[0], nil
 }
 
 // EverConsented reports whether the operator holds a consent of a person to an app, even one that has ended.
@@ -108,16 +95,16 @@ func (s *Service) EverConsented(ctx context.Context, did, clientID string) (bool
 	return n > 0, store.Wrap("looking up the consents", err)
 }
 
-func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]Receipt, error) {
+func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
 	rows, err := store.Collect(ctx, s.reads, store.Single[[]byte],
 		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+
 			` ORDER BY issued_at DESC`, did, argument)
 	if err != nil {
 		return nil, err
 	}
-	var receipts []Receipt
+	var receipts []login.Receipt
 	for _, encoded := range rows {
-		var r Receipt
+		var r login.Receipt
 		if err := json.Unmarshal(encoded, &r); err != nil {
 			return nil, fmt.Errorf("decoding a receipt: %w", err)
 		}

@@ -99,6 +99,7 @@ type Account struct {
 	ReadOnly bool // the keys cannot be changed
 	Passkeys bool
 	Apps     []App
+	Declined []DeclinedClaim
 	Browsers []Browser
 	Keys     []Key
 	SignIns  []SignInRecord
@@ -149,6 +150,9 @@ type App struct {
 	ID, Name, Origin string
 	Consents         []GrantedConsent
 }
+
+// A DeclinedClaim is a claim that the person withholds from the apps of a sector, which is a host name.
+type DeclinedClaim struct{ Sector, Claim string }
 
 // GrantedConsent is a consent that the person has given and not withdrawn.
 type GrantedConsent struct {

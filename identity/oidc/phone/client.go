@@ -111,12 +111,15 @@ func (c *Client) Sign(r *Request, choice Choice) (a Answer, err error) {
 		return a, reason.New(reason.ApprovalMismatch, "the operator's request does not fit its kind")
 	}
 	declined := slices.Clone(choice.Declined)
+	var turnedOn []string
 	for _, claim := range r.Declined {
-		if !slices.Contains(choice.TurnedOn, claim) {
+		if slices.Contains(choice.TurnedOn, claim) {
+			turnedOn = append(turnedOn, claim)
+		} else {
 			declined = append(declined, claim)
 		}
 	}
-	a = Answer{RequestID: r.ID, Code: choice.Code, Consent: r.Consent(declined), KeyID: c.keyID}
+	a = Answer{RequestID: r.ID, Code: choice.Code, Consent: r.Consent(declined), KeyID: c.keyID, TurnedOn: turnedOn}
 	a.Signature, err = login.Sign(c.cfg.Card, r.ApprovalMessage(a.Consent))
 	return a, err
 }

@@ -138,6 +138,12 @@ components:
         deny: {type: boolean}
         code: {type: string, description: What the person typed. A wrong code cancels the login.}
         consent: {$ref: "#/components/schemas/Consent"}
+        turned_on:
+          type: array
+          items: {type: string}
+          description: >-
+            Those of the request's declined claims that the person has turned on. Any other declined claim in the
+            consent cancels the login.
         key_id: {$ref: "#/components/schemas/KeyID"}
         signature: {$ref: "#/components/schemas/Signature"}
     Identity:

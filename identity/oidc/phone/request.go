@@ -134,4 +134,7 @@ type Answer struct {
 	Consent   *login.Consent  `json:"consent,omitempty"`
 	KeyID     string          `json:"key_id"`
 	Signature login.Signature `json:"signature"`
+	// TurnedOn has the claims of Request.Declined that the person has turned on. The operator cancels a login whose
+	// consent has any other declined claim.
+	TurnedOn []string `json:"turned_on,omitempty"`
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/esim"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/reason"
@@ -61,6 +62,12 @@ signing. With --yes the command asks nothing, not even for the matching code, so
 }
 
 func (f *approveFlags) run(cmd *cobra.Command) (*cli.Summary, error) {
+	for _, claim := range f.choice.Declined {
+		if !slices.Contains(oidc.Claims(), claim) {
+			known := strings.Join(oidc.Claims(), ", ")
+			return nil, input.Usage(fmt.Errorf("--decline: %q is not a claim; use one of %s", claim, known))
+		}
+	}
 	key, err := esim.Open(f.card)
 	if err != nil {
 		return nil, err

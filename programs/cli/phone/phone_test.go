@@ -20,3 +20,11 @@ func TestSIMShowsEveryTerm(t *testing.T) {
 		}
 	}
 }
+
+func TestMisspeltClaimApprovesNothing(t *testing.T) {
+	f := approveFlags{yes: true, choice: phone.Choice{Declined: []string{"name", "phone"}}}
+	_, err := f.run(nil)
+	if err == nil || !strings.Contains(err.Error(), `"phone" is not a claim; use one of phone_number`) {
+		t.Errorf("got %v", err)
+	}
+}
