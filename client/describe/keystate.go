@@ -35,5 +35,5 @@ func Revival(s *client.KeyState) string {
 	case s.StoppedInBulk:
 		return "revives a device that was revoked in bulk"
 	}
-	return "revives a device that was revoked individually"
+	return "revives a device that was recalled or revoked individually"
 }

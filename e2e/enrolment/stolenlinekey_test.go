@@ -42,7 +42,7 @@ for n in 1 2 3 4; do
 		-addext subjectAltName=DNS:acme-$n.acme-cells.example -out renewed/$n.pem
 done`)
 	const honest = `3 × revives a device that was revoked in bulk: ACME-1\.\.ACME-3`
-	s.run(steps[1], honest, `1 × revives a device that was revoked individually: ACME-4`)
+	s.run(steps[1], honest, `1 × revives a device that was recalled or revoked individually: ACME-4`)
 	s.run(`rm renewed/4.pem revive.batch revive.offer`)
 	s.run(steps[1], honest)
 	s.fails(`quorate batch submit --signer next-line.key revive.batch`, "key-stopped")

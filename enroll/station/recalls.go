@@ -70,7 +70,8 @@ func (s *Station) checkNotRecalled(ctx context.Context, d device) error {
 }
 
 // noticeRecall gives a row the state recalled if the ledger has revoked its board or its certificate. It stores that
-// state, so that the answer stays the same while the factory is offline.
+// state, so that the answer stays the same while the factory is offline. But a certificate that waits for
+// its upload keeps waiting, because CRLs and OCSP can show its revocation only once it is published.
 func (s *Station) noticeRecall(ctx context.Context, r *row) error {
 	if !slices.Contains([]string{"queued", "batched", "published", "refused"}, r.State) {
 		return nil
@@ -84,7 +85,8 @@ func (s *Station) noticeRecall(ctx context.Context, r *row) error {
 	}
 	detail := "the ledger has revoked its certificate or its key"
 	_, err = s.writer.Exec(ctx, `UPDATE certificates SET state = 'recalled', code = $3, detail = $4
-		WHERE id = $1 AND state = $2`, r.id, r.State, reason.BoardRecalled, detail)
+		WHERE id = $1 AND state = $2 AND state NOT IN ('queued', 'batched')`,
+		r.id, r.State, reason.BoardRecalled, detail)
 	if err != nil {
 		return reason.New(reason.NotStored, "%v", err)
 	}

@@ -74,3 +74,20 @@ func TestRemovedBoardIsKeptUntilItReturns(t *testing.T) {
 		t.Error("the admins would revoke a board that has returned")
 	}
 }
+
+func TestRecalledBoardStillWaitsForItsUpload(t *testing.T) {
+	f := newFactory(t)
+	f.cfg.BatchSize = 2
+	f.cfg.BatchAge = "1h"
+	testkit.Check(t, f.cfg.Check())
+	f.online.Store(true)
+	f.start()
+	f.send(csr("ACME-1", newKey()), reason.Accepted)
+	f.recall("ACME-1")
+	f.await("ACME-1", "recalled")
+	f.send(csr("ACME-2", newKey()), reason.Accepted)
+	f.await("ACME-2", "published")
+	if f.await("ACME-1", "recalled").LogIndex == 0 {
+		t.Error("the recalled certificate is not published, so no CRL can list it")
+	}
+}

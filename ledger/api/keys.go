@@ -164,11 +164,21 @@ func (x *keyReporter) describe(out *wire.KeyReport, k *record.Key) (err error) {
 		}
 		out.Current = hex.EncodeToString(k.ID[:])
 	}
-	stoppedSingly := k.Stopped()
+	// The recall of a batch is aimed at its devices, unlike the revocation of the key that has published them.
+	recalls := func(target []byte) ([]record.BulkRevocation, error) {
+		if len(target) != len(ledger.BatchID{}) {
+			return nil, nil
+		}
+		return x.bulkRevocations(target)
+	}
+	if err := k.ApplyBulkRevocations(recalls); err != nil {
+		return err
+	}
+	stoppedOnPurpose := k.Stopped()
 	if err := k.ApplyBulkRevocations(x.bulkRevocations); err != nil {
 		return err
 	}
-	out.StoppedInBulk = k.Stopped() && !stoppedSingly
+	out.StoppedInBulk = k.Stopped() && !stoppedOnPurpose
 	out.Unclaimed = k.Unclaimed
 	out.Blocklisted = k.Blocklisted
 	out.Retired = k.Retired

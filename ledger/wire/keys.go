@@ -50,7 +50,7 @@ type KeyFacts struct {
 	Retired           bool `json:"retired,omitempty"`
 	Independent       bool `json:"independent,omitempty"`         // the device has an independent activation
 	SuspendedByQuorum bool `json:"suspended_by_quorum,omitempty"` // a quorum has suspended a certificate
-	StoppedInBulk     bool `json:"stopped_in_bulk,omitempty"`     // bulk revocations ended its last certificates
+	StoppedInBulk     bool `json:"stopped_in_bulk,omitempty"`     // only its endorser or vendor was revoked
 
 	// These describe the certificate that KeyQuery.TBS names.
 	Published       bool `json:"published,omitempty"`

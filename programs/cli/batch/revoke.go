@@ -267,6 +267,9 @@ func (x *recalling) recallSerials() error {
 // warnOfGaps says what a recall by serials cannot do by itself.
 func (x *recalling) warnOfGaps(recall *batch.Recall) {
 	if recall.StoppedEarlier() {
+		if x.why != ledger.KeyCompromise {
+			cli.PrintLine(x.report.cmd.ErrOrStderr(), "quorate: the ledger records nothing for the devices that were stopped already; to keep them out of a later revival, add --reason keyCompromise")
+		}
 		cli.WarnOfReworks(x.session.Ctx, x.report.cmd.ErrOrStderr(), x.session.Client, x.owner)
 	}
 	if n := recall.UnpublishedOfCA(); n > 0 {
@@ -305,6 +308,8 @@ func (x *recalling) recallBatches() (err error) {
 	}
 	switch {
 	case r.refused == 0:
+	case x.organisation == "" && len(x.stations) == 0: // A recall by serials would need the files.
+		r.note("the refused devices are not stopped; revoke each with: quorate cert revoke OWNER/SERIAL")
 	case r.path == "":
 		r.note("the refused devices are not stopped; list them with --report FILE, and recall them with --csv FILE")
 	default:

@@ -307,7 +307,7 @@ func TestAdminsDoNotReviveUnawares(t *testing.T) {
 	l := newLot(t, devnettest.Start(t, 1))
 	l.submit()
 	const recall = "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch"
-	const warning = "revives a device that was revoked individually"
+	const warning = "revives a device that was recalled or revoked individually"
 	l.want(0, recall)
 	next := l.certify()
 	l.want(0, "batch import --org acme-cells $LINE --out $D/again.batch "+next)
@@ -439,4 +439,12 @@ func TestRecallForCompromiseFailsUnlessItBlocklists(t *testing.T) {
 	l.rework()
 	l.want(0, "batch revoke $ADMINS $D/rework.batch")
 	l.want(1, "batch revoke $ADMINS --reason keyCompromise --csv $D/board.csv $D/lot.batch", "device-reworked")
+}
+
+func TestRecalledLotStandsOutInARevival(t *testing.T) {
+	l := newLot(t, devnettest.Start(t, 1))
+	l.submit()
+	l.want(0, "batch revoke $ADMINS $D/lot.batch")
+	l.want(0, "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch", "records nothing")
+	l.want(0, "cert submit --yes $LINE $COUNTERSIGNERS "+l.certify(), "was recalled")
 }
