@@ -10,10 +10,10 @@ import (
 // OpenReworks returns an organisation's batches whose approval as a rework has neither expired nor been revoked. Such
 // a batch brings back its devices that were stopped before the approval, because revoking a stopped device again
 // changes nothing. The ledger does not know which devices those are. The result is unverified.
-func (c *Client) OpenReworks(ctx context.Context, owner ledger.OrgID) ([]ledger.BatchID, error) {
+func (reg Registry) OpenReworks(ctx context.Context, owner ledger.OrgID) ([]ledger.BatchID, error) {
 	var open []ledger.BatchID
-	now := ledger.MillisOf(c.cfg.Now())
-	for rec, err := range c.Records(ctx, record.KindBatch, nil, nil) {
+	now := ledger.MillisOf(reg.c.cfg.Now())
+	for rec, err := range reg.c.Records(ctx, record.KindBatch, nil, nil) {
 		if err != nil {
 			return nil, err
 		}

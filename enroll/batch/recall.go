@@ -128,7 +128,7 @@ func (r *Recall) Check(ctx context.Context, at uint64, planned []ledger.BatchID,
 }
 
 // StoppedEarlier reports whether the recall has found a published device stopped already.
-// See [client.Client.OpenReworks].
+// See [client.Registry.OpenReworks].
 func (r *Recall) StoppedEarlier() bool {
 	return slices.ContainsFunc(r.boards, func(b recalled) bool {
 		return b.state.Known && !b.state.Unclaimed && b.state.Stopped() && b.logIndex == 0

@@ -312,6 +312,7 @@ func TestHistoryOfAVotedHolder(t *testing.T) {
 // TestHistoryIsBounded checks that a long history is cut to its newest part.
 func TestHistoryIsBounded(t *testing.T) {
 	l := newLifecycleNode(t)
+	first := l.last
 	for range 60 {
 		l.transfer("ACME-1", "op-one", owners+" "+operator)
 		l.step(&ledger.Return{Target: ledger.Sum(l.c.SPKI("device/ACME-1")), Previous: l.last}, operator)
@@ -319,11 +320,18 @@ func TestHistoryIsBounded(t *testing.T) {
 	for n := range 17 {
 		l.send(ledgertest.Publish(l.c.Device("ACME-1", "acme-cells.example", n+1)), "acme-cells/line")
 	}
+	// Of the two certificates before the newest 16, the history leaves out only the revoked one.
+	l.send(ledgertest.Change(ledger.StatusChange{
+		Action:   ledger.Revoke,
+		Scope:    ledger.ScopeCertificate,
+		Target:   ledger.Sum(l.c.SPKI("device/ACME-1")),
+		LogIndex: &first,
+	}), owners)
 	h, err := l.client(t).History(t.Context(), l.device, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(h.Lifecycle) != 100 || !h.MoreLifecycle || len(h.Certificates) != 16 || !h.MoreCertificates ||
+	if len(h.Lifecycle) != 100 || !h.MoreLifecycle || len(h.Certificates) != 17 || !h.MoreCertificates ||
 		h.Next != l.last {
 		t.Errorf("%d events (%v), %d certificates (%v), next %d of %d",
 			len(h.Lifecycle), h.MoreLifecycle, len(h.Certificates), h.MoreCertificates, h.Next, l.last)

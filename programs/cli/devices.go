@@ -76,7 +76,7 @@ func WarnOfSkipped(w io.Writer, keys *client.KeyReader) {
 // WarnOfReworks names the approved reworks that could bring back a device of an organisation. A command calls it if it
 // was asked to revoke a device that is stopped already.
 func WarnOfReworks(ctx context.Context, w io.Writer, c *client.Client, owner ledger.OrgID) {
-	open, err := c.OpenReworks(ctx, owner)
+	open, err := c.Registry().OpenReworks(ctx, owner)
 	if err != nil {
 		PrintLine(w, "quorate: could not check whether an approved rework can bring the device back: %v", err)
 	}

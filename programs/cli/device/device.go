@@ -50,7 +50,7 @@ DIR/cert.pem. This needs no network. A network function (--profile nf) has an in
 instead of a serial.
 
 With --key, the certificate is for a key that stays where it is: in a file, a PKCS#11 module, an SSH agent or a SIM. A
-SIM generates the key if its slot is empty, and never replaces one. For the URI of a module, an agent or a SIM,
+SIM generates the key only if it reports that its slot is empty. For the URI of a module, an agent or a SIM,
 DIR/key.pem refers to the key. For a key file, the command writes only the certificate.`,
 		Example: "  quorate device new --profile small-cell --org acme-cells --serial ACME-000001 --out dev1\n" +
 			"  quorate device new --org acme-cells --serial ACME-000002 --key at:/dev/ttyUSB2 --out dev2\n" +
