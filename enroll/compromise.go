@@ -2,8 +2,11 @@ package enroll
 
 import (
 	"context"
+	"encoding/hex"
+	"fmt"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
@@ -24,15 +27,59 @@ type report struct{ key, device string }
 
 func (r *report) columns() []any { return []any{&r.key, &r.device} }
 
-// recordCompromise lists the key of the request that meets a condition as compromised, and schedules the revocations
-// that follow from that.
-func recordCompromise(t *store.Tx, where string, arg any, now time.Time) {
+// certifiedKeyRecord names the mirror's record of a certificate's key. It has no space, so no identityKey matches it.
+func certifiedKeyRecord(logIndex uint64) []byte { return fmt.Appendf(nil, "#%d", logIndex) }
+
+// recordCertifiedKey keeps the id of an operator certificate's key in the mirror, followed by that of its device if it
+// has one. The journal has both too, but a restore or a failover can lose them.
+func recordCertifiedKey(tx *mirror.Tx, e *mirror.Entry) error {
+	if e.Certificate == nil {
+		return nil
+	}
+	key := ledger.Sum(e.Certificate.SPKI)
+	ids := key[:]
+	if device := e.Op.Effects.Device; device != nil {
+		ids = append(ids, device[:]...)
+	}
+	return tx.SetUntil(certifiedKeyRecord(e.Index), ids, e.Certificate.NotAfter)
+}
+
+// reportsOf returns the reports of the operator certificates that were revoked for key compromise, by log index. It
+// ignores a revocation after the expiry, because the key itself may have asked for it, and a discarded key must not end
+// its successors.
+func reportsOf(state *mirror.State, revoked []*mirror.Certificate) (map[uint64]report, error) {
+	const idSize = len(ledger.Hash{})
+	reports := map[uint64]report{}
+	for _, c := range revoked {
+		if c.Reason != reasonKeyCompromise || !c.Since.Before(c.NotAfter) {
+			continue
+		}
+		ids, err := state.Get(identitiesHook, certifiedKeyRecord(c.Index))
+		if err != nil {
+			return nil, err
+		}
+		if len(ids) >= idSize {
+			reports[c.Index] = report{key: hex.EncodeToString(ids[:idSize]), device: hex.EncodeToString(ids[idSize:])}
+		}
+	}
+	return reports, nil
+}
+
+// recordCompromise records a report for the request that meets a condition, and reports whether there is one.
+func recordCompromise(t *store.Tx, where string, arg any, now time.Time) bool {
 	var r report
 	found, _ := t.Row(`SELECT key_id, device FROM enroll_requests WHERE `+where, []any{arg}, r.columns()...)
-	if found &&
-		t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4)
-			ON CONFLICT DO NOTHING`,
-			r.key, r.device, now.UnixMilli(), now.Add(sweepPause).UnixMilli()) {
+	if found {
+		r.record(t, now)
+	}
+	return found
+}
+
+// record lists the key as compromised, and schedules the revocations that follow from that.
+func (r report) record(t *store.Tx, now time.Time) {
+	added := t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4)
+		ON CONFLICT DO NOTHING`, r.key, r.device, now.UnixMilli(), now.Add(sweepPause).UnixMilli())
+	if added {
 		r.sweep(t, now)
 	}
 }

@@ -145,6 +145,36 @@ func TestStolenKeyAfterAFailover(t *testing.T) {
 	f.wantCode("the stolen key", err, reason.KeyRevokedAsCompromised)
 }
 
+// The database loses the issuances as well as the revocations, so only the ledger knows the keys.
+func TestStolenKeyOfALostCertificate(t *testing.T) {
+	t.Parallel()
+	db := storetest.SQLite(t)
+	f := newFixtureOn(t, db)
+	ctx, identity := t.Context(), f.device("ACME-1")
+	device := f.authenticate(identity)
+	ofDevice := f.issue(f.requestFor(device, identity.PublicKey))
+	ofServer := f.issue(f.request(nil, "a.op-one.example"))
+	retired := f.issue(f.request(nil, "b.op-one.example"))
+	testkit.Check(t, f.Revoke(ctx, nil, retired.SerialNumber, ledger.Superseded))
+	testkit.Check(t, f.Revoke(ctx, nil, ofDevice.SerialNumber, ledger.KeyCompromise))
+	testkit.Check(t, f.Revoke(ctx, nil, ofServer.SerialNumber, ledger.KeyCompromise))
+	f.stop()
+	_, err := db.Exec(`DELETE FROM enroll_compromised_keys; DELETE FROM enroll_position; DELETE FROM enroll_terms;
+		DELETE FROM enroll_requests`)
+	testkit.Check(t, err)
+	f.start()
+	f.eventually("both keys are listed again", func() bool {
+		var listed int
+		testkit.Check(t, db.QueryRow(`SELECT COUNT(*) FROM enroll_compromised_keys`).Scan(&listed))
+		return listed == 2
+	})
+	_, err = f.Issue(ctx, f.requestFor(nil, ofServer.PublicKey, "a.op-one.example"))
+	f.wantCode("the server's key", err, reason.KeyRevokedAsCompromised)
+	_, err = f.Issue(ctx, f.request(device))
+	f.wantCode("a request by the device's key", err, reason.KeyRevokedAsCompromised)
+	f.issue(f.requestFor(nil, retired.PublicKey, "b.op-one.example"))
+}
+
 // The thief renews, and then hides the trace by revoking the stolen certificate.
 func testRevokedBeforeTheReport(f *fixture) {
 	stolen := f.next(f.device("ACME-2"))

@@ -53,6 +53,10 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 			revoked = append(revoked, c)
 		}
 	}
+	reports, err := reportsOf(state, revoked)
+	if err != nil {
+		return err
+	}
 	var devices []ledger.Hash
 	for device, err := range state.HeldChanges(from) {
 		if err != nil {
@@ -72,12 +76,13 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 		}
 	}
 	for ; len(revoked) > maxRevocations; revoked = revoked[maxRevocations:] { // Repeating these is harmless.
-		if err := s.journal.write(ctx, func(t *store.Tx) { s.markRevoked(t, revoked[:maxRevocations]) }); err != nil {
+		err := s.journal.write(ctx, func(t *store.Tx) { s.markRevoked(t, revoked[:maxRevocations], reports) })
+		if err != nil {
 			return err
 		}
 	}
 	return s.journal.write(ctx, func(t *store.Tx) {
-		s.markRevoked(t, revoked)
+		s.markRevoked(t, revoked, reports)
 		// A bulk revocation of devices leaves their operator certificates good, so every live one is checked again.
 		if bulk := state.LastBulkRevocation(); bulk > 0 && bulk >= from {
 			t.Change(markLive, int64(bulk), s.cfg.Now().UnixMilli())
@@ -87,13 +92,17 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 	})
 }
 
-// markRevoked records revocations. It ignores the reason keyCompromise for an expired certificate, because the key
-// itself may have reported it, and a discarded key must not end its successors.
-func (s *Service) markRevoked(t *store.Tx, revoked []*mirror.Certificate) {
+// markRevoked records revocations, and the compromised keys that reportsOf has found among them.
+func (s *Service) markRevoked(t *store.Tx, revoked []*mirror.Certificate, reports map[uint64]report) {
 	for _, c := range revoked {
 		s.journal.markRevoked(t, c.Index, certificateTarget(c.SerialNumber))
-		if c.Reason == reasonKeyCompromise && c.Since.Before(c.NotAfter) {
-			recordCompromise(t, `log_index = $1`, int64(c.Index), s.cfg.Now())
+		r, compromised := reports[c.Index]
+		if !compromised {
+			continue
+		}
+		inJournal := recordCompromise(t, `log_index = $1`, int64(c.Index), s.cfg.Now())
+		if !inJournal {
+			r.record(t, s.cfg.Now())
 		}
 	}
 }

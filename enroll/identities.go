@@ -15,15 +15,18 @@ import (
 // unless a closed credential lists them. Another vendor's identities need no check, because their names lie in that
 // vendor's namespaces.
 
-const identitiesHook = "identity-names"
+const identitiesHook = "names-and-keys"
 
-// Hook returns the hook that Config.Mirror must have. It records the host names of the operator's published devices.
+// Hook returns the hook that Config.Mirror must have. It records the host names of the operator's published devices,
+// and the keys that the operator has certified.
 func Hook(operator ledger.OrgID) mirror.Hook {
 	return mirror.Hook{Name: identitiesHook, Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
 		p := ledger.PublicationOf(e.Args)
-		if p == nil || e.Op.Effects.Owner == nil || *e.Op.Effects.Owner != operator ||
-			e.Op.Effects.Profile == ledger.OperatorProfile {
+		if p == nil || e.Op.Effects.Owner == nil || *e.Op.Effects.Owner != operator {
 			return nil
+		}
+		if e.Op.Effects.Profile == ledger.OperatorProfile {
+			return recordCertifiedKey(tx, e)
 		}
 		cert, err := p.Parse()
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -145,9 +146,18 @@ func TestUnusableDatabase(t *testing.T) {
 		eventually(t, tt.name+": the report ends", c.reports(false))
 		eventually(t, tt.name+": the service issues again", s.enrol)
 	}
+
+	// A start needs a database that accepts writes. The exit code 1 lets a supervisor try again.
+	p.terminate(t)
+	execute(t, db, `ALTER DATABASE postgres SET default_transaction_read_only = on`)
+	again := exec.CommandContext(t.Context(), p.cmd.Path, p.cmd.Args[1:]...)
+	out, err := again.CombinedOutput()
+	if again.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "the database is read-only; start") {
+		t.Errorf("a start with a read-only database: %v: %s", err, out)
+	}
 }
 
-// TestSessionPooler runs the service twice behind PgBouncer in the mode that the guide names.
+// TestSessionPooler runs the service twice behind PgBouncer with the settings of the guide.
 func TestSessionPooler(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
@@ -155,8 +165,11 @@ func TestSessionPooler(t *testing.T) {
 	s, direct := newServiceOnPostgreSQL(t)
 	dir := testkit.Must(url.Parse(direct)).Query().Get("host")
 	port := testkit.Must(freeport.Range(1))
-	config := fmt.Sprintf("[databases]\npostgres = host=%s user=quorate\n[pgbouncer]\npool_mode = session\n"+
-		"listen_addr = 127.0.0.1\nlisten_port = %d\nunix_socket_dir =\nauth_type = any\n", dir, port)
+	guide := string(testkit.Must(os.ReadFile("../../docs/guides/operator/README.md")))
+	_, settings, _ := strings.Cut(guide, "```ini\n")
+	settings, _, _ = strings.Cut(settings, "```")
+	config := fmt.Sprintf("[databases]\npostgres = host=%s user=quorate\n%s"+
+		"listen_addr = 127.0.0.1\nlisten_port = %d\nunix_socket_dir =\nauth_type = any\n", dir, settings, port)
 	if os.Geteuid() == 0 {
 		config += "user = postgres\n"
 	}

@@ -62,7 +62,7 @@ func keyCell(t *testing.T, s *service, key keyServer) *cell {
 			return s.serveCRL(ctx)
 		},
 		unrelated:   s.serveCRL,
-		reported:    p.probeNames("/readyz/cmp", "the module or agent"),
+		reported:    p.probesName("the module or agent", "/readyz/cmp", "/readyz/current_crl"),
 		restartPeer: key.restart,
 	}
 }

@@ -22,6 +22,6 @@ func startNodes(t *testing.T) *cell {
 		relays:    []*relay{toNode},
 		work:      s.enrol,
 		unrelated: s.serveCRL,
-		reported:  p.probeNames("/readyz/cmp", "no node answers"),
+		reported:  p.probesName("no node answers", "/readyz/cmp", "/readyz/current_crl"),
 	}
 }

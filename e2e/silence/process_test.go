@@ -26,6 +26,7 @@ const stopTimeout = time.Minute
 type process struct {
 	cmd     *exec.Cmd
 	monitor string        // HOST:PORT of its probes and metrics
+	log     string        // the path of the file with its output
 	exited  chan struct{} // closed once err is set
 	err     error
 }
@@ -36,7 +37,7 @@ func startProcess(t *testing.T, monitor string, cmd *exec.Cmd) *process {
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
 	testkit.Check(t, cmd.Start())
-	p := &process{cmd: cmd, monitor: monitor, exited: make(chan struct{})}
+	p := &process{cmd: cmd, monitor: monitor, log: log.Name(), exited: make(chan struct{})}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.exited)
@@ -77,6 +78,26 @@ func (p *process) probeNames(path, text string) func(context.Context) (bool, err
 	return func(ctx context.Context) (bool, error) {
 		_, body, err := get(ctx, "http://"+p.monitor+path)
 		return strings.Contains(body, text), err
+	}
+}
+
+// probesName is like probeNames for several probes. The function fails while they disagree.
+func (p *process) probesName(text string, paths ...string) func(context.Context) (bool, error) {
+	return func(ctx context.Context) (bool, error) {
+		var naming []string
+		for _, path := range paths {
+			named, err := p.probeNames(path, text)(ctx)
+			if err != nil {
+				return false, err
+			}
+			if named {
+				naming = append(naming, path)
+			}
+		}
+		if len(naming) > 0 && len(naming) < len(paths) {
+			return false, fmt.Errorf("of the probes %v, only %v say %q", paths, naming, text)
+		}
+		return len(naming) > 0, nil
 	}
 }
 

@@ -44,6 +44,7 @@ func RunDaemon[Config daemonConfig](
 		hangups := make(chan os.Signal, 1)
 		if !*probe && !*checkOnly {
 			AbortOnPanic()
+			signal.Reset(syscall.SIGHUP) // Main would cancel the command.
 			// With signal.Ignore, the hooks and reload commands of a daemon would ignore the signal too.
 			signal.Notify(hangups, syscall.SIGHUP)
 			defer close(hangups)

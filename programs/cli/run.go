@@ -43,7 +43,7 @@ const defaultGOGC = 200
 func Main(root *cobra.Command) int {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	// A command must also clean up when its terminal goes away, or a SIM would keep one of its few channels open. Under
-	// nohup, the signal stays ignored.
+	// nohup, the signal stays ignored. RunDaemon takes the signal over.
 	if !signal.Ignored(syscall.SIGHUP) {
 		signals = append(signals, syscall.SIGHUP)
 	}

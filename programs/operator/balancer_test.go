@@ -8,9 +8,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -20,6 +22,7 @@ import (
 
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/freeport"
@@ -150,6 +153,10 @@ func TestBalancers(t *testing.T) {
 			t.Errorf("the balancer still asks the stale %s: status %d", name, status)
 		}
 	}
+	for _, backend := range []string{"current-crl", "current-crl-and-database"} {
+		service.await(backend+",one", "DOWN")
+		service.await(backend+",two", "DOWN")
+	}
 	crl := testkit.Must(url.Parse(cert.CRLDistributionPoints[0])).Path
 	if status, body := read(http.Get(service.url + crl)); status != http.StatusOK {
 		t.Errorf("the CRL: %d %s", status, body)
@@ -179,6 +186,9 @@ func TestBalancerAvoidsAnInstanceWithoutDatabase(t *testing.T) {
 	b.await("enrolment,one", "UP")
 	b.await("enrolment,two", "DOWN")
 	b.await("crl,two", "UP")
+	b.await("current-crl,two", "UP")
+	b.await("current-crl-and-database,one", "UP")
+	b.await("current-crl-and-database,two", "DOWN")
 	identity := testkit.Must(x509.ParseCertificate(device.DER))
 	enrolment := &cmp.Client{URL: b.url + cmp.Path, Roots: n.OpOne.Roots}
 	for range 2 {
@@ -190,4 +200,51 @@ func TestBalancerAvoidsAnInstanceWithoutDatabase(t *testing.T) {
 			t.Errorf("SCEP: %d %s", status, body)
 		}
 	}
+}
+
+// TestBalancerPrefersCurrentCRLs checks that no request for a CRL reaches an instance that is cut off from the nodes,
+// with or without the database. The service of op-two plays that instance, so it would answer 404.
+func TestBalancerPrefersCurrentCRLs(t *testing.T) {
+	testtier.Peer(t, "haproxy")
+	t.Parallel()
+	n := operatorstest.StartOn(t, devnettest.Start(t, 1), func(cfg *operator.Config) {
+		cfg.Monitor, cfg.TrustedProxies = "127.0.0.1:0", map[string]string{"127.0.0.1": "proxy-protocol"}
+	})
+	var cut atomic.Bool
+	proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
+	toNode := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if cut.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	defer toNode.Close()
+	testkit.Check(t, n.OpTwo.Stop())
+	cfg := *n.OpTwo.Config
+	cfg.Ledger.Nodes = []string{toNode.URL}
+	two := testkit.Must(operator.Start(t.Context(), &cfg, daemon.Options{}))
+	defer func() { testkit.Check(t, two.Stop()) }()
+	testkit.Check(t, two.WaitReady(t.Context()))
+	cut.Store(true)
+
+	_, monitorOne, _ := net.SplitHostPort(n.OpOne.MonitorAddr.String())
+	_, monitorTwo, _ := net.SplitHostPort(two.MonitorAddr.String())
+	b := startBalancer(t, "operator", "instance-1.example:8442", n.OpOne.Config.HTTP.Listen+" port "+monitorOne,
+		"instance-2.example:8442", cfg.HTTP.Listen+" port "+monitorTwo,
+		"instance-1.example", "127.0.0.1", "instance-2.example", "127.0.0.1")
+	crl := b.url + path.Join(ca.CRLPath(n.OpOne.Env.Issuer.Chain()[0]), "0.crl")
+	fetchFrom := func(backend string) {
+		b.await(backend+",two", "DOWN")
+		b.await(backend+",one", "UP")
+		for range 4 {
+			if status, body := read(http.Get(crl)); status != http.StatusOK {
+				t.Errorf("the CRL from %s: %d %s", backend, status, body)
+			}
+		}
+	}
+	b.await("crl,two", "UP")
+	fetchFrom("current-crl-and-database")
+	testkit.Check(t, n.OpOne.Env.DB.Close())
+	b.await("current-crl-and-database,one", "DOWN")
+	fetchFrom("current-crl")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -72,4 +73,17 @@ func checkQuorum(ctx context.Context, nodes *client.Client) (fault error) {
 		fault = fmt.Errorf("the ledger has no quorum (%s)", r)
 	}
 	return fault
+}
+
+// addCurrentCRLProbe adds /readyz/current_crl, which passes while a new revocation on the ledger would reach this
+// instance's CRLs. /readyz/crl cannot demand that, because an older CRL is better than none if no instance passes.
+func (s *Service) addCurrentCRLProbe() {
+	s.Needs("current_crl", "crl", "ledger", "ca_signer")
+	s.Warning("current_crl", func(context.Context) error {
+		asOf := s.Env.Mirror.AsOf()
+		if asOf.IsZero() {
+			return nil // The check "crl" reports this.
+		}
+		return daemon.CheckRecent(asOf, s.Now())
+	})
 }

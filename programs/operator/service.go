@@ -129,6 +129,9 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 		}
 		s.Needs(c.name, c.needs...)
 	}
+	if !slices.Contains(cfg.Disabled, "crl") {
+		s.addCurrentCRLProbe()
+	}
 	// These listeners open last, so that no client sees a service with only some of its routes.
 	err = errors.Join(h.Listen(cfg.HTTPS, escapeOCSP(s.Env.HTTPS)), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP)))
 	if err != nil {
@@ -176,6 +179,10 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return err
 	}
 	s.OnClose(env.DB.Close)
+	// A starting instance writes: it tells the others which issuers it can use, and creates the keys that are due.
+	if err := servicedb.Ready(ctx, env.DB); err != nil {
+		return fmt.Errorf("%w; start the service again when its database accepts writes", err)
+	}
 	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
 		return err
 	}

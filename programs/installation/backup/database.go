@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -39,6 +40,9 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 	if err != nil {
 		return reason.New(reason.BackupUnusable, "the database in %s: %v", r.Backup, err)
 	}
+	if err := checkVersion(ctx, r.staged); err != nil {
+		return fmt.Errorf("the database in %s: %w", r.Backup, err)
+	}
 	r.facts.database = FromBackup
 	ours, err := extentOf(ctx, s.SQLite())
 	switch {
@@ -56,6 +60,16 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 		r.facts.revocations, err = theirs.RevocationsBeyond(ctx, db)
 		return err
 	})
+}
+
+// checkVersion refuses an SQLite database that a newer release has migrated.
+func checkVersion(ctx context.Context, path string) error {
+	db, err := servicedb.Connect(path)
+	if err != nil {
+		return err
+	}
+	err = servicedb.CheckVersion(ctx, db)
+	return errors.Join(err, db.Close())
 }
 
 // extentOf checks an SQLite database, and returns the extent of its audit trail.

@@ -84,8 +84,9 @@ type restore struct {
 // database that is damaged or older there. It keeps what it replaces under another name. If it fails or its owner does
 // not agree, the folder is as it was. If it is killed, nothing starts from the folder until it has been repeated.
 //
-// Restore fails with reason.BackupUnusable, reason.BadCopy, reason.DatabaseInUse, reason.NotAuthorised for a missing or
-// wrong governance key, or reason.StaleCopy if it would fork the ledger or lose entries that the folder proves.
+// Restore fails with reason.BackupUnusable, reason.BadCopy, reason.DatabaseInUse, reason.DatabaseTooNew,
+// reason.NotAuthorised for a missing or wrong governance key, or reason.StaleCopy if it would fork the ledger or lose
+// entries that the folder proves.
 func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 	r := &restore{RestoreConfig: cfg, archive: new(archive)}
 	if cfg.Backup != "" {

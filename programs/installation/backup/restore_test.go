@@ -185,6 +185,17 @@ func TestDeclinedRestore(t *testing.T) {
 	f.refuses(cfg, reason.NotAuthorised, "declined")
 }
 
+func TestBackupOfANewerRelease(t *testing.T) {
+	f := newFixture(t)
+	db := testkit.Must(servicedb.Connect(f.cfg.Service.SQLite()))
+	testkit.Must(db.Exec(`INSERT INTO goose_db_version (version_id, is_applied) VALUES (9999, true)`))
+	testkit.Check(t, db.Close())
+	newer := testkit.Must(os.ReadFile(f.cfg.Service.SQLite()))
+	cfg := f.elsewhere(f.forge("", "", map[string]string{databaseEntry: string(newer)}))
+	cfg.Confirm = func(*Plan) error { return reason.New(reason.NotAuthorised, "the restore was about to begin") }
+	f.refuses(cfg, reason.DatabaseTooNew, "9999")
+}
+
 // A backup has private keys, so no command may give its owner a reason to hand it to another member.
 func TestBackupIsNoSource(t *testing.T) {
 	f := newFixture(t)
