@@ -151,8 +151,16 @@ func (s *Settings) level() (slog.Level, bool) {
 // LogsJSON reports whether the log has the format json.
 func (s *Settings) LogsJSON() bool { return s.LogFormat == "json" }
 
-// Logger returns a logger that writes to w with the configured level and format.
+// Logger returns a logger that writes to w with the configured level and format. If w blocks, the logger waits for one
+// second. It then keeps 1 MiB of lines for w, and counts those that it drops.
 func (s *Settings) Logger(w io.Writer) *slog.Logger {
+	direct := s.blockingLogger(w)
+	return s.blockingLogger(&logWriter{out: w, reportDropped: func(lines int) {
+		direct.Error("dropped log lines, because the log was not being read", "lines", lines)
+	}})
+}
+
+func (s *Settings) blockingLogger(w io.Writer) *slog.Logger {
 	level, _ := s.level()
 	options := &slog.HandlerOptions{Level: level}
 	if s.LogsJSON() {

@@ -47,6 +47,7 @@ type Gateway struct {
 
 	cfg          *Config
 	rules        atomic.Pointer[Rules] // the current ones; cfg has those of the start
+	rulesChanged chan struct{}         // wakes the tunnelWatcher
 	started      time.Time
 	http         *http.Client // fetches CRLs
 	source       source
@@ -82,7 +83,7 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{Daemon: d, cfg: cfg, started: d.Now(),
+	g := &Gateway{Daemon: d, cfg: cfg, started: d.Now(), rulesChanged: make(chan struct{}, 1),
 		http: &http.Client{Transport: outbound.NamedTransport(), Timeout: 30 * time.Second}}
 	g.rules.Store(new(cfg.Rules))
 	if cfg.file != "" {
@@ -113,7 +114,9 @@ func (g *Gateway) addParts() error {
 		g.CertificatesExpire("trust_store_ca", g.cfg.Path(g.cfg.Files.Bundle))
 	}
 	if g.cfg.StrongSwan != nil {
-		add("strongswan", newTunnelWatcher(g).watch)
+		w := newTunnelWatcher(g)
+		g.Check("strongswan", w.checkConnections)
+		add("strongswan", w.watch)
 	}
 	if len(g.cfg.Hook) > 0 {
 		add("hook", g.watchHook)
@@ -185,6 +188,10 @@ func (g *Gateway) rereadRules(context.Context) error {
 	cfg, err := ReadConfig(g.cfg.file)
 	if err == nil && !reflect.DeepEqual(&cfg.Rules, g.rules.Swap(&cfg.Rules)) {
 		g.Log.Info("using the changed rules")
+		select {
+		case g.rulesChanged <- struct{}{}:
+		default:
+		}
 	}
 	return err
 }

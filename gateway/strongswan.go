@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/client/mirror"
@@ -20,6 +22,8 @@ const (
 	// catchUpTime is how long a gateway that starts with a stale view has to update it. After that, a stale view ends
 	// all SAs.
 	catchUpTime = 5 * time.Minute
+	// noName is a filter that matches nothing, because swanctl.conf cannot give this name to a connection or a child.
+	noName = "{}"
 )
 
 // decideSA returns why an SA must end, or nil. certs are the certificates that the peer may have used, and last is the
@@ -65,6 +69,8 @@ type tunnelWatcher struct {
 	g       *Gateway
 	history *saHistory
 	charon  *viciSession // the current connection
+	// missing has the names in strongswan.connections that charon lacked when the gateway last asked.
+	missing atomic.Pointer[[]string]
 
 	lastChange uint64          // mirror.State.LastChange at the last flush
 	settled    time.Time       // from when OCSP responses and CRLs show that change
@@ -92,6 +98,9 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 	if err := w.list(ctx); err != nil {
 		return err
 	}
+	if err := w.findConnections(ctx); err != nil {
+		return err
+	}
 	sweeps, lists := time.Tick(sweepInterval), time.Tick(listInterval)
 	atOnce := make(chan struct{})
 	close(atOnce)
@@ -113,6 +122,8 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 		case <-ctx.Done():
 			return nil
 		case <-wake:
+		case <-w.g.rulesChanged:
+			w.history.uncheckAll()
 		case <-sweeps:
 			err = w.sweep(ctx)
 		case <-lists:
@@ -138,8 +149,8 @@ func (w *tunnelWatcher) flush(ctx context.Context) error {
 		return err
 	}
 	// A handshake in progress may have used the cache, so its event must arrive before the history has this flush.
-	// charon answers this request once it has waited for each busy SA. No connection has this name.
-	if _, err := w.charon.call(ctx, "list-sas", map[string]string{"ike": "{}"}); err != nil {
+	// charon answers this request once it has waited for each busy SA.
+	if _, err := w.charon.call(ctx, "list-sas", map[string]string{"ike": noName}); err != nil {
 		return err
 	}
 	w.changed = w.g.changedDIDs(w.history.flushed.size, len(w.history.sas))
@@ -154,22 +165,56 @@ func (w *tunnelWatcher) flush(ctx context.Context) error {
 	return nil
 }
 
-// sweep makes all SAs due for a check, because the time and the rules change without a log entry. It always sends a
+// sweep makes all SAs due for a check, because certificates expire without a log entry. It always sends a
 // command, so that the gateway notices a charon that has stopped answering.
 func (w *tunnelWatcher) sweep(ctx context.Context) error {
+	if err := w.findConnections(ctx); err != nil {
+		return err
+	}
 	if w.history.flushed.time.Before(w.settled) {
 		return w.flush(ctx)
 	}
 	w.history.uncheckAll()
-	_, err := w.charon.call(ctx, "version", nil)
-	return err
+	return nil
+}
+
+// findConnections records which of the configured connections charon lacks. That is no error here, because the gateway
+// must go on watching the others.
+func (w *tunnelWatcher) findConnections(ctx context.Context) error {
+	answer, err := w.charon.call(ctx, "get-conns", nil)
+	if err != nil {
+		return err
+	}
+	loaded, _ := answer.Get("conns").([]string)
+	var missing []string
+	for _, name := range w.g.cfg.StrongSwan.Connections {
+		if !slices.Contains(loaded, name) {
+			missing = append(missing, name)
+		}
+	}
+	before := w.missing.Swap(&missing)
+	if len(missing) > 0 && (before == nil || !slices.Equal(*before, missing)) {
+		w.g.Log.Warn("cannot watch every connection", "error", w.checkConnections(ctx))
+	}
+	return nil
+}
+
+// checkConnections is a readiness check. With a misspelt name, the gateway would end no tunnel of that connection.
+func (w *tunnelWatcher) checkConnections(context.Context) error {
+	missing := w.missing.Load()
+	if missing == nil || len(*missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("charon lacks the connections %q; correct strongswan.connections, or run swanctl --load-conns",
+		*missing)
 }
 
 // list brings the history up to date with all of charon's SAs. It does not pass "noblock", with which a peer could stay
-// off the list by keeping its SA busy.
+// off the list by keeping its SA busy. It leaves the CHILD SAs out, because charon drops an item that exceeds
+// viciMaxLength, and a peer can reach that size with about 1,450 of them.
 func (w *tunnelWatcher) list(ctx context.Context) error {
 	return w.history.relist(func() error {
-		_, err := w.charon.call(ctx, "list-sas", nil)
+		_, err := w.charon.call(ctx, "list-sas", map[string]string{"child": noName})
 		return err
 	})
 }

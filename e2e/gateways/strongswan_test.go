@@ -22,7 +22,7 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	if err := ipseclab.Available(); err != nil {
 		testtier.Missing(t, "the IPsec lab ("+err.Error()+")")
 	}
-	s = newSite(t, "lego", "python3")
+	s = newSite(t, "lego", "python3", "haproxy")
 	lab, err := ipseclab.Start(s.dir)
 	testkit.Check(t, err)
 	t.Cleanup(func() {
@@ -38,6 +38,10 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	s.up("--members", "1")
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 
+	s.statusProxy(operatorHTTP)
+	s.install("strongswan/status-proxy.conf", "status-proxy.conf")
+	lab.Gateway.Env = []string{s.run(`sed -n 's/^Environment=//p' status-proxy.conf`), "no_proxy=", "NO_PROXY="}
+	testkit.Check(t, lab.Gateway.RestartCharon())
 	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	s.run(`enrol_system SEGW segw.op-one.example gateway

@@ -14,4 +14,13 @@ var gatewayBugs = []bug{
 	{"rekey-loses-history", "a renewed cell does not lose its tunnel at each rekeying", "gateway/sahistory.go",
 		[]edit{{"h.sas[keyOf(old)].after", "flush{}"}},
 		"e2e/gateways", "TestBusyCharon"},
+	{"list-with-children", "a peer cannot hide its tunnel behind many CHILD SAs", "gateway/strongswan.go",
+		[]edit{{`map[string]string{"child": noName}`, "nil"}},
+		"e2e/gateways", "TestThiefOutgrowsList"},
+	{"unknown-connection-is-ready", "a gateway that watches a misspelt connection is not ready", "gateway/gateway.go",
+		[]edit{{`g.Check("strongswan", w.checkConnections)`, ""}},
+		"e2e/gateways", "TestThiefOutgrowsList"},
+	{"log-blocks", "a daemon goes on while nobody reads its log", "daemon/logwriter.go",
+		[]edit{{"time.After(logPatience)", "time.After(time.Hour)"}},
+		"daemon", "TestUnreadLog"},
 }

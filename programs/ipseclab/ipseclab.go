@@ -48,6 +48,8 @@ type Host struct {
 	Dir string
 	// Socket is the path of charon's VICI socket.
 	Socket string
+	// Env has further environment variables, as NAME=value, that charon gets from [Host.RestartCharon].
+	Env []string
 
 	holder, charon *exec.Cmd
 }
@@ -176,6 +178,7 @@ func (h *Host) startCharon() error {
 		return err
 	}
 	h.charon = h.command("charon-systemd")
+	h.charon.Env = append(os.Environ(), h.Env...)
 	if err := h.charon.Start(); err != nil {
 		return err
 	}

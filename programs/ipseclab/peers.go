@@ -38,6 +38,11 @@ func (h *Host) Initiate(ctx context.Context, connection string) error {
 	return h.call(ctx, "initiate", map[string]string{"ike": connection, "timeout": "30000", "loglevel": "-1"})
 }
 
+// InitiateChild opens a CHILD SA, and waits for the result.
+func (h *Host) InitiateChild(ctx context.Context, child string) error {
+	return h.call(ctx, "initiate", map[string]string{"child": child, "timeout": "30000", "loglevel": "-1"})
+}
+
 // Rekey starts to rekey the IKE SA of a connection. It fails if there is none.
 func (h *Host) Rekey(ctx context.Context, connection string) error {
 	return h.call(ctx, "rekey", map[string]string{"ike": connection})
@@ -61,7 +66,7 @@ func (h *Host) call(ctx context.Context, command string, arguments map[string]st
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if _, err := session.Call(ctx, command, request); err != nil {
-		return fmt.Errorf("%s %s: %w", command, arguments["ike"], err)
+		return fmt.Errorf("%s %s: %w", command, arguments["ike"]+arguments["child"], err)
 	}
 	return nil
 }
