@@ -59,6 +59,28 @@ func publishExpiring(w *world, d *device) string {
 	return w.send(w.identity(d, d.key, w.rand.IntN(2) == 0, lifetime), good, nil)
 }
 
+// renew publishes another certificate for the key, and then lets the device revoke its older ones.
+func renew(w *world, d *device) string {
+	older := d.identities
+	if d.status() != good {
+		return ""
+	}
+	what := w.send(w.anyIdentity(d, d.key), good, nil)
+	if what == "" {
+		return ""
+	}
+	change := changeTo(revoked, ledger.Superseded)
+	change.Target = w.record(d).Key
+	change.SPKI = spki(d.key)
+	for _, c := range older {
+		change.LogIndex = &c.index
+		if c.own == good && w.operate(ledger.OpStatus, change, signerOf(d.key)) != 0 {
+			d.change([]*certificate{c}, revoked, self)
+		}
+	}
+	return what
+}
+
 // renewManyTimes buries a device's certificates under more revoked ones than a node's history lists. The readers are
 // not asked about each of those.
 func renewManyTimes(w *world, d *device) string {
@@ -455,6 +477,12 @@ func revokeSmallBatch(w *world, d *device) string {
 	if !ok || w.lots[d] != nil && slices.Contains(w.lots[d].items, c) {
 		return ""
 	}
+	// Prefer a certificate that decides the status of a device in service.
+	alike := func(other *certificate) bool { return other != c && other.own == c.own }
+	decides := c.own != revoked && c.own == d.status() && !slices.ContainsFunc(d.identities, alike)
+	if !(decides && d.activation == good) && w.rand.IntN(6) > 0 {
+		return ""
+	}
 	return w.bulkRevoke(vendor, ledger.ScopeBatch, batch, c.index)
 }
 
@@ -474,7 +502,7 @@ func revokeVendor(w *world, d *device) string {
 		return ""
 	}
 	id := w.id(vendor)
-	from := pick(w, d.identities...).index
+	from := pick(w, d.claimed, pick(w, d.identities...).index)
 	what := w.bulkRevoke(vendor, ledger.ScopeOrganisation, source{"organisation", string(id[:])}, from)
 	if what == "" {
 		return ""

@@ -31,7 +31,7 @@ type step struct {
 // devices that are not stopped, which shows that they would work.
 func attacks() []step {
 	return []step{
-		{"publish", 22, publish},
+		{"publish", 12, publish},
 		{"rekey", 8, rekey},
 		{"submit a rework", 3, submitRework},
 		{"resume", 12, changeIdentity(good)},
@@ -53,6 +53,7 @@ func allSteps() []step {
 	return slices.Concat(attacks(), adminSteps(), []step{
 		{"publish a certificate that expires", 3, publishExpiring},
 		{"publish with a status in advance", 3, publishWithAdvance},
+		{"renew", 10, renew},
 		{"renew many times", 1, renewManyTimes},
 		{"approve a rework", 5, approveRework},
 		{"transfer", 3, transfer},

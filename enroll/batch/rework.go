@@ -104,6 +104,9 @@ func (f *File) Review(ctx context.Context, c *client.Client, sink Sink) (*Review
 		if err != nil {
 			return nil, err
 		}
+		if err := clearOverruled(ctx, c, devices); err != nil {
+			return nil, err
+		}
 		results := make([]Result, len(devices))
 		for i, d := range devices {
 			if results[i] = r.add(s.Items[i].Serial, d, s.CA != nil); u.repeated[p.first+i] {
@@ -118,6 +121,27 @@ func (f *File) Review(ctx context.Context, c *client.Client, sink Sink) (*Review
 		}
 	}
 	return r, nil
+}
+
+// clearOverruled clears Independent for each device whose activation a quorum has overruled, which its proofs do not
+// show. The nodes' reports suffice, because the ledger refuses the rework of a device that is still independent.
+func clearOverruled(ctx context.Context, c *client.Client, devices []*client.Device) error {
+	var independent []*client.Device
+	var queries []client.KeyQuery
+	for _, d := range devices {
+		if d != nil && d.Independent {
+			independent = append(independent, d)
+			queries = append(queries, client.KeyQuery{Key: d.Key})
+		}
+	}
+	states, err := c.KeyReader().Read(ctx, queries, 0)
+	if err != nil {
+		return fmt.Errorf("reading the state of the activations: %w", err)
+	}
+	for i, state := range states {
+		independent[i].Independent = state.Independent
+	}
+	return nil
 }
 
 // add counts an item that replaces the key of d, which may be nil.
