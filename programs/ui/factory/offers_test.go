@@ -171,6 +171,9 @@ func TestPageNamesWhatARecallMisses(t *testing.T) {
 	d.run(false, "batch import --org acme-cells --signer "+line+" --out lot.batch late/cert.pem")
 	question := d.submit(d.get(lot+"/revoke"), admins("acme-cells")...)
 	d.want(d.confirm(question), `2 revoked, 1 refused`, `The refused devices can still be used`, `ACME-3`)
+	testkit.Eventually(t, "the node has indexed the lot", func() bool {
+		return !strings.Contains(d.get(lot), "still indexing")
+	})
 	d.want(d.get(lot), `/revoke"`, `does not stop a device`)
 	question = d.submit(d.get(lot+"/revoke"), admins("acme-cells", "range", "ACME-3..ACME-3")...)
 	d.want(d.confirm(question), done, `1 revoked`)
