@@ -355,6 +355,10 @@ func TestProxyUnaltered(t *testing.T) {
 		}
 		// Long-running commands save the members' URLs for later. The tests of daemon/trustpolicy alter those answers.
 		delete(w.traffic.seen, "peers")
+		if v.name == "cert revoke" {
+			// For a file, the state of its device only adds a remark. Tests in programs/cli/batch alter those answers.
+			delete(w.traffic.seen, "keys")
+		}
 		if len(w.traffic.seen) != len(v.classes) {
 			t.Errorf("%s sent requests of a class that its case does not list: %v", v.name, w.traffic.seen)
 		}
