@@ -128,7 +128,7 @@ rm beta/receipts
 serve beta/quorate.json
 fails 'moving' quorate cert revoke --node http://127.0.0.1:8440 --policy beta/state/policy $ADMIN shipped/BETA-0004.pem
 fails 'moving' quorate backup during.zip --config beta/quorate.json
-quorate cert revoke --yes $ADMIN shipped/BETA-0004.pem
+quorate cert revoke --yes --scope key $ADMIN shipped/BETA-0004.pem
 eventually listed stolen.pem
 eventually ocsp late.pem good
 stop
