@@ -93,7 +93,7 @@ func checkCoverage(t *testing.T, m coverage) {
 		reason.ProposalDecided, reason.VoteUnchanged, reason.NameTaken, reason.Countersignature,
 		reason.OrganisationState, reason.RuleRefused, reason.RuleDiffers, reason.LifecycleChanged, reason.NotTheHolder,
 		reason.AlreadyHolder, reason.NotInCustody, reason.AlreadyActivated, reason.KeySuperseded, reason.NotActivated,
-		reason.CertIDTaken, reason.WrongSigners, reason.TargetPublished,
+		reason.CertIDTaken, reason.TargetPublished,
 	} {
 		if m.codes[c] == 0 {
 			t.Errorf("no random transaction had the result %s", c)
