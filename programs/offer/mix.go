@@ -132,7 +132,9 @@ func (f *File) isBatch() bool {
 // isRecall reports whether the operations revoke only whole batches, or only devices, and all for one reason. Boards
 // need different operations according to whether they are published, and the review shows each kind.
 func (f *File) isRecall() bool {
-	reasons, owners, batches := map[uint64]bool{}, map[ledger.OrgID]bool{}, 0
+	reasons := map[uint64]bool{}
+	owners := map[ledger.OrgID]bool{}
+	batches := 0
 	for _, op := range f.Operations {
 		var change *ledger.StatusChange
 		switch op := op.(type) {

@@ -177,7 +177,9 @@ func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err erro
 		return Status{}, fmt.Errorf("reading an app's proof: %w", err)
 	}
 	if !s.Refused {
-		s.Proved, s.Exempt, s.Expires = true, true, time.Time{}
+		s.Proved = true
+		s.Exempt = true
+		s.Expires = time.Time{}
 	}
 	return s, nil
 }
