@@ -55,7 +55,9 @@ func OfKey(
 // OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
 // counts as the ledger does when it registers a CA, so it leaves out those from before the last reset of the admin
 // keys.
-func OfCAs(cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name string, now time.Time) []daemon.Quota {
+func OfCAs(
+	org *record.Org, cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name string, now time.Time,
+) []daemon.Quota {
 	var reset, inUse, all uint64
 	for _, key := range keys {
 		if key.Role == record.KeyRoleAdmin || key.Role == record.KeyRoleRetired {
@@ -65,7 +67,7 @@ func OfCAs(cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name st
 	for _, ca := range cas {
 		if key := keys[ca.Key]; ca.LogIndex >= reset {
 			if all++; !ca.Retired() && ca.NotAfter >= now.Unix() &&
-				(key == nil || len(key.BulkRevocations) == 0) {
+				(key == nil || !key.Countersigned(org)) {
 				inUse++
 			}
 		}

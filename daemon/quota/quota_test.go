@@ -25,7 +25,7 @@ func TestOfCAs(t *testing.T) {
 		"bulk-revoked":        {record.CA{Namespaces: namespaces, NotAfter: 1000, LogIndex: 10, Key: revoked}, 0, 1},
 		"from earlier admins": {record.CA{Namespaces: namespaces, NotAfter: 1000, LogIndex: 9}, 0, 0},
 	} {
-		got := OfCAs([]*record.CA{&test.ca}, keys, "acme", now)
+		got := OfCAs(new(record.Org), []*record.CA{&test.ca}, keys, "acme", now)
 		if got[0].Used != test.inUse || got[1].Used != test.all {
 			t.Errorf("%s: got %+v, want %d in use and %d in all", name, got, test.inUse, test.all)
 		}

@@ -118,8 +118,9 @@ func bulkRevocationOwner(s *State, c *ledger.BulkRevocation) (ledger.OrgID, *rea
 }
 
 // checkBulkRevocationEffect refuses a bulk revocation that would change nothing or exceeds the limit. A target's first
-// bulk revocation always has an effect. A later one must revoke at least one entry. The check does not read all runs,
-// because an owner can trigger it many times. The limit does not apply to a quorum, so that an owner cannot use it up.
+// bulk revocation always has an effect. A later one must reach further back, disable something or revoke an entry. The
+// check does not read all runs, because an owner can trigger it many times. The limit does not apply to a quorum, so
+// that an owner cannot use it up.
 func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.bulkRevocations(c.Target)
 	if by == ledger.ByQuorum { // Only a quorum's reaches independent activations, so it may repeat the owner's.
@@ -134,6 +135,10 @@ func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Aut
 		return reason.New(reason.TooManyBulkRevocations, "%d", len(before)), nil
 	case len(before) == 0:
 		return nil, nil
+	case firstUncovered(before, c.From) < before[len(before)-1].From:
+		return nil, nil // The index also decides which slice links end, and the state does not track those.
+	case c.Scope == ledger.ScopeOrganisation && s.registry.hasRecovered(ledger.OrgID(c.Target)):
+		return nil, nil
 	}
 	for _, v := range affectedEndorsers(s.registry, c) {
 		if uncovered, err := s.records.hasUnrevoked(v, before, c.From); uncovered || err != nil {
@@ -141,6 +146,21 @@ func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Aut
 		}
 	}
 	return reason.New(reason.AlreadyBulkRevoked, ""), nil
+}
+
+// hasRecovered reports whether an organisation is active, or has a line key, a service key or a CA that no bulk
+// revocation has disabled.
+func (r *registry) hasRecovered(org ledger.OrgID) bool {
+	if r.active(org) {
+		return true
+	}
+	for _, k := range r.keys {
+		endorses := k.Role == record.KeyRoleLine || k.Role == record.KeyRoleCA
+		if endorses && k.Owner == org && !r.needsCountersignature(k) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasUnrevoked reports whether an endorser has an entry at or after from that no earlier bulk revocation covers. A run

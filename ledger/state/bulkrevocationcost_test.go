@@ -37,8 +37,7 @@ func TestRedundantBulkRevocationIsCheap(t *testing.T) {
 			x.tx([][]byte{ledgertest.Publish(x.c.Device(fmt.Sprintf("ACME-%d", i), dns, 0))}, "acme-cells/line"))
 	}
 	x.block(txs...)
-	expect(t, x.one(revokeLineKey(x, "acme-cells/line", first, withdrawn), adminOne, adminTwo), reason.Accepted)
-	// the first run must be read to learn that nothing precedes it
+	expect(t, x.one(revokeLineKey(x, "acme-cells/line", 0, withdrawn), adminOne, adminTwo), reason.Accepted)
 	for _, from := range []uint64{0, first, first + 40} {
 		read := 0
 		s := load(t, countingStore{x.store, &read}, x.all)
@@ -84,7 +83,7 @@ func TestTrialBulkRevocationReadsNoRuns(t *testing.T) {
 }
 
 // TestBulkRevocationsInAnyOrder compares the shortcut with its definition: a bulk revocation is accepted if it covers
-// at least one entry that no earlier one covers.
+// a certificate that no earlier one covers, or any such log index below the previous one's.
 func TestBulkRevocationsInAnyOrder(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	rng := rand.New(rand.NewPCG(3, 9))
@@ -104,10 +103,14 @@ func TestBulkRevocationsInAnyOrder(t *testing.T) {
 		covered := func(index uint64) bool {
 			return slices.ContainsFunc(revocations, func(c record.BulkRevocation) bool { return c.Covers(index) })
 		}
+		lower := false
+		for index := from; len(revocations) > 0 && index < revocations[len(revocations)-1].From; index++ {
+			lower = lower || !covered(index)
+		}
 		switch {
 		case len(revocations) >= ledger.MaxBulkRevocationsPerTarget:
 			want = reason.TooManyBulkRevocations
-		case len(revocations) == 0 ||
+		case len(revocations) == 0 || lower ||
 			slices.ContainsFunc(endorsed, func(index uint64) bool { return index >= from && !covered(index) }):
 			want = reason.Accepted
 		}

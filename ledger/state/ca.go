@@ -58,7 +58,7 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
 	case !known && r.reserves(id, a.Owner):
 		return reason.New(reason.KeyTaken, "key %x", id)
-	case len(r.bulkRevocations(id[:])) > 0:
+	case r.needsCountersignature(r.keys[id]):
 		return reason.New(reason.CARevoked, "")
 	case !ca.Key.VerifyPossession(a.Alg, ledger.CAMessage(a.Owner, a.Certificate), a.Possession):
 		return reason.New(reason.CAPossession, "")
@@ -94,7 +94,7 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *reason.Error {
 	inUse := func(ca *record.CA) bool {
 		return ca != nil && !ca.Retired() && ca.NotAfter >= int64(now/1000) &&
-			len(r.bulkRevocations(ca.Key[:])) == 0
+			!r.needsCountersignature(r.keys[ca.Key])
 	}
 	all, active, since := 0, 0, r.lastAdminReset(a.Owner)
 	for _, other := range r.cas {

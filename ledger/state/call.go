@@ -17,7 +17,7 @@ import (
 // checkPayer checks that a transaction with a work limit is signed by one service key that may call contracts, by one
 // governance key or by an organisation's admins, and that its account has that much work left today. An error means
 // that the store failed.
-func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, error) {
+func (s *State) checkPayer(tx *ledger.Tx, bodies [][]byte, now ledger.Millis) (*reason.Error, error) {
 	if tx.Work == 0 {
 		return nil, nil
 	}
@@ -30,7 +30,10 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 	case k == nil || len(tx.Signers) > 1:
 		return reason.New(reason.NotAuthorised, "only a service key can call contracts, and it signs alone"), nil
 	case k.Role != record.KeyRoleGovernance:
-		if refusal := s.registry.usableService(tx.Signers[0], k.Owner, now); refusal != nil {
+		refusal := s.registry.usableService(tx.Signers[0], k.Owner, now)
+		onlySuspended := refusal != nil && refusal.Code == reason.OrganisationState &&
+			s.registry.orgs[k.Owner].State == ledger.OrgSuspended
+		if refusal != nil && !(onlySuspended && suspendsLink(bodies)) {
 			return refusal, nil
 		}
 	}
@@ -39,6 +42,21 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 		return reason.New(reason.WorkQuota, "%d of %d units are used", u.Work, uint64(ledger.DailyWork)), nil
 	}
 	return nil, err
+}
+
+// suspendsLink reports whether a transaction only suspends a slice link. That is the one call that a suspended
+// organisation may make, because its links go on carrying traffic. An auditor lacks the body of a refused operation,
+// so a missing body counts too.
+func suspendsLink(bodies [][]byte) bool {
+	if len(bodies) != 1 {
+		return false
+	}
+	if bodies[0] == nil {
+		return true
+	}
+	_, args, _ := ledger.ParseBody(bodies[0]) // A body that does not parse is no call.
+	c, ok := args.(*ledger.Call)
+	return ok && c.Contract == "slicing" && c.Command == "suspend"
 }
 
 // workAccount returns the key of the usage record that pays for a transaction whose signer is k. A governance key has

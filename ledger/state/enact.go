@@ -142,23 +142,29 @@ func enactParameters(e *enactment, a *ledger.Parameters) (*reason.Error, error) 
 	return nil, nil
 }
 
-// checkUnpublished checks that none of the keys that an organisation registers is a device's identity. Each key has
-// only one purpose. Other organisations' unproven records do not count.
+// checkUnpublished checks that none of the keys that an organisation registers is a device's identity, or has a status
+// in advance.
 func (s *State) checkUnpublished(owner ledger.OrgID, spkis ...[]byte) (*reason.Error, error) {
 	for _, spki := range spkis {
 		id := ledger.Sum(spki)
-		k, err := s.keyRecordFor(owner, id)
-		if err != nil {
-			return nil, err
-		}
-		if k != nil {
-			return reason.New(reason.KeyTaken, "%x is the key of a published certificate", id), nil
+		if refusal, err := s.checkNoIdentity(owner, id); refusal != nil || err != nil {
+			return refusal, err
 		}
 		if refusal, err := s.records.checkNoAdvance(owner, id); refusal != nil || err != nil {
 			return refusal, err
 		}
 	}
 	return nil, nil
+}
+
+// checkNoIdentity checks that a key that an organisation registers is no device's identity. Each key has only one
+// purpose. Other organisations' unproven records do not count.
+func (s *State) checkNoIdentity(owner ledger.OrgID, key ledger.Hash) (*reason.Error, error) {
+	k, err := s.keyRecordFor(owner, key)
+	if k == nil || err != nil {
+		return nil, err
+	}
+	return reason.New(reason.KeyTaken, "%x is the key of a published certificate", key), nil
 }
 
 // enactDue runs before a block's first transaction. It enacts the proposals whose activation delay has passed, and

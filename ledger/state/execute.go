@@ -335,7 +335,7 @@ func (s *State) checkTransaction(
 	if refusal, err := s.checkCandidate(tx, now); refusal != nil || err != nil {
 		return refusal, nil, err
 	}
-	if refusal, err := s.checkPayer(&tx.Tx, now); refusal != nil || err != nil {
+	if refusal, err := s.checkPayer(&tx.Tx, tx.Bodies, now); refusal != nil || err != nil {
 		return refusal, nil, err
 	}
 	if refusal, err := s.checkManifest(tx, now, facts); refusal != nil || err != nil {

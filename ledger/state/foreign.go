@@ -83,14 +83,17 @@ func foreignRecord(s *State, a *ledger.Foreign, now ledger.Millis) (*record.Key,
 }
 
 // foreignKeyFree checks that the operator's newest foreign record of a key allows another publication. It does if a
-// service key revoked it, or if the service key that published it was revoked in bulk.
+// service key revoked it, or if the service key that published it was revoked in bulk, alone or with its
+// organisation.
 func foreignKeyFree(s *State, id, device ledger.Hash) (*reason.Error, error) {
 	k, err := s.Key(id)
 	if err != nil {
 		return nil, err
 	}
+	last := k.Certificates[len(k.Certificates)-1]
+	inBulk := slices.Concat(s.registry.bulkRevocations(last.Endorser[:]), s.registry.bulkRevocations(k.Owner[:]))
 	var code reason.Code
-	switch last := k.Certificates[len(k.Certificates)-1]; {
+	switch {
 	case k.Retired:
 		code = reason.DeviceRetired
 	case k.Blocklisted:
@@ -100,9 +103,7 @@ func foreignKeyFree(s *State, id, device ledger.Hash) (*reason.Error, error) {
 	case last.Status != ledger.Revoked:
 		code = reason.KeyOfAnotherDevice
 	case last.Authority == ledger.ByLineKey ||
-		slices.ContainsFunc(s.registry.bulkRevocations(last.Endorser[:]), func(c record.BulkRevocation) bool {
-			return c.LogIndex == last.Cause
-		}):
+		slices.ContainsFunc(inBulk, func(c record.BulkRevocation) bool { return c.LogIndex == last.Cause }):
 		return nil, nil
 	default:
 		code = reason.AlreadyRevoked

@@ -153,7 +153,7 @@ func addedAdmins(o *record.Org, c *ledger.OrganisationChange) (out [][]byte) {
 	return out
 }
 
-// checkOrganisationChange checks a change of an organisation against the current state.
+// checkOrganisationChange checks a change by an organisation's own admins against the current state.
 func checkOrganisationChange(s *State, c *ledger.OrganisationChange) (*reason.Error, error) {
 	if refusal := s.registry.organisationChange(c, s.registry.isMember); refusal != nil {
 		return refusal, nil
@@ -250,9 +250,17 @@ func organisationChangeKind(s *State, c *ledger.OrganisationChange) kind {
 	return kind{quorum, grantsPrivileges} // The same proposal creates the organisation.
 }
 
+// enactOrganisationChange applies a change that the members have voted for. It ignores statuses in advance, because a
+// thief of the old admin keys reads the new ones in the proposal, and could otherwise make every such vote fail.
 func enactOrganisationChange(e *enactment, c *ledger.OrganisationChange) (*reason.Error, error) {
-	if refusal, err := checkOrganisationChange(e.st, c); refusal != nil || err != nil {
-		return refusal, err
+	r := e.st.registry
+	if refusal := r.organisationChange(c, r.isMember); refusal != nil {
+		return refusal, nil
+	}
+	for _, spki := range addedAdmins(r.orgs[c.Organisation], c) {
+		if refusal, err := e.st.checkNoIdentity(c.Organisation, ledger.Sum(spki)); refusal != nil || err != nil {
+			return refusal, err
+		}
 	}
 	e.changeOrganisation(c, e.by)
 	return nil, nil

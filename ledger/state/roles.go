@@ -22,7 +22,9 @@ func (h *host) Roles(id [32]byte, name, by string) (roles []contract.Role) {
 		return nil
 	}
 	org, o := h.st.registry.organisationNamed(by)
-	if o == nil || !h.st.registry.active(org) {
+	// A suspended organisation's roles count only for the key with which it suspends a link; see suspendsLink.
+	submits := len(h.signers) > 0 && h.signers[0].KeyID == id && h.signers[0].Organisation == by
+	if o == nil || !h.st.registry.active(org) && !submits {
 		return nil
 	}
 	list, err := h.st.records.appointments(h.context.Contract, id, org)

@@ -142,7 +142,7 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 		return err
 	}
 	for id, org := range orgs {
-		r.quotas = append(r.quotas, quota.OfCAs(cas[id], keys[id], name(org), now)...)
+		r.quotas = append(r.quotas, quota.OfCAs(org, cas[id], keys[id], name(org), now)...)
 	}
 	return nil
 }

@@ -1,0 +1,121 @@
+package state_test
+
+import (
+	"testing"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// These tests have both sides of the rules that e2e/theft relies on, for the frozen blocks.
+
+// enacts has a quorum approve one operation, which must take effect.
+func (x *operatorChain) enacts(op ledger.Op, args any) {
+	x.t.Helper()
+	x.wantState(x.decide(x.proposal(byte(x.nonce), ledger.EncodeBody(op, args))), ledger.ProposalInForce)
+}
+
+func (x *operatorChain) setOperatorState(to ledger.OrgState) {
+	x.t.Helper()
+	x.enacts(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: x.org("op-one"), State: &to})
+}
+
+func TestTheftCannotFailTheVoteOnAdmins(t *testing.T) {
+	x := startOperators(t, nil)
+	org := x.org("op-one")
+	admins := func(key string) ledger.OrganisationChange {
+		return ledger.OrganisationChange{Organisation: org, Admins: []ledger.Admin{x.admin(org, key)}, AdminM: 1}
+	}
+	x.wantAccepted(ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+		Owner: org, Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: ledger.Sum(x.c.SPKI("ann")),
+	}), one)
+	x.wantResult(reason.StatusInAdvance, ledger.EncodeBody(ledger.OpOrganisationChange, admins("ann")), one)
+
+	device := x.proposal(1, ledger.EncodeBody(ledger.OpOrganisationChange, admins("device/ACME-1")))
+	x.wantResult(reason.KeyTaken, ledger.EncodeBody(ledger.OpPropose, device), govA)
+
+	x.enacts(ledger.OpOrganisationChange, admins("ann"))
+	x.wantAccepted(revokeLineKey(x.chain, serviceOne, 0, withdrawn), "ann")
+}
+
+func TestTheftIsRevokedAgain(t *testing.T) {
+	x := startOperators(t, nil)
+	org := x.org("op-one")
+	_, namespaces := x.ids()
+	x.wantAccepted(revokeLineKey(x.chain, serviceOne, 1000, withdrawn), one)
+	x.wantResult(reason.AlreadyBulkRevoked, revokeLineKey(x.chain, serviceOne, 1000, withdrawn), one)
+	x.wantAccepted(revokeLineKey(x.chain, serviceOne, 999, withdrawn), one)
+
+	all := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeOrganisation, Target: org[:],
+	})
+	x.wantAccepted(all, one)
+	x.wantResult(reason.AlreadyBulkRevoked, all, one)
+	x.setOperatorState(ledger.OrgActive)
+	x.wantResult(reason.CARevoked, x.c.Register(x.cas["op-one"], "op-one/ca", org), one)
+	x.wantAccepted(all, one) // It suspends the organisation again.
+
+	for _, registration := range [][]byte{
+		x.c.Register(x.c.Authority("next-ca"), "next-ca", org, namespaces["op-one.example"]),
+		ledger.EncodeBody(ledger.OpLineKey, lineOf(x.chain, org, "next-line", namespaces["op-one.example"])),
+	} {
+		x.setOperatorState(ledger.OrgActive)
+		x.wantAccepted(registration, one)
+		x.setOperatorState(ledger.OrgSuspended)
+		x.wantAccepted(all, one) // It disables the new key.
+		x.wantResult(reason.AlreadyBulkRevoked, all, one)
+	}
+}
+
+func TestTheftLosesNoForeignDevice(t *testing.T) {
+	x := startOperators(t, nil)
+	org, device := x.org("op-one"), x.foreign("op-one", "F-1", "F-1")
+	x.publishForeign(reason.Accepted, device, serviceOne)
+	x.enacts(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: org[:]})
+	x.setOperatorState(ledger.OrgActive)
+	next := lineOf(x.chain, org, "next-service")
+	next.Rights = ledger.RightActivate
+	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey, next), one)
+	x.publishForeign(reason.Accepted, device, "next-service")
+}
+
+func TestTheftLetsALinkBeSuspended(t *testing.T) {
+	source := []byte(`load("lib.star", "require_submitter")
+def suspend():
+    require_submitter("link")
+def resume():
+    pass
+command(suspend)
+command(resume)
+`)
+	x := startOperators(t, func(key *ledger.LineKey) {
+		key.Calls = []ledger.CallRight{{Contract: "slicing"}, {Contract: "other"}}
+		key.Roles = []ledger.InitialRole{{Contract: "slicing", Role: "link"}, {Contract: "other", Role: "link"}}
+	}, ledger.GenesisContract{Name: "slicing", Source: source}, ledger.GenesisContract{Name: "other", Source: source})
+	call := func(name, command string) []byte {
+		return ledger.EncodeBody(ledger.OpCall, ledger.Call{Contract: name, Command: command})
+	}
+	want := func(code reason.Code, signer string, bodies ...[]byte) {
+		t.Helper()
+		x.nonce++
+		e := x.block(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Work: 20_000}, bodies, signer))
+		if len(e.Refused) == 0 {
+			expect(t, e.Results[0].Verdicts[0], code)
+		} else if got := e.Refused[0].Why.Code; got != code {
+			t.Errorf("the transaction was refused with %s, want %s", got, code)
+		}
+	}
+	suspend := call("slicing", "suspend")
+	x.setOperatorState(ledger.OrgSuspended)
+	want(reason.Accepted, serviceOne, suspend)
+	want(reason.OrganisationState, serviceOne, call("slicing", "resume"))
+	want(reason.OrganisationState, serviceOne, call("other", "suspend"))
+	want(reason.OrganisationState, serviceOne, suspend, call("slicing", "resume"))
+	x.setOperatorState(ledger.OrgEnded)
+	want(reason.OrganisationState, serviceOne, suspend)
+
+	two := x.org("op-two")
+	x.enacts(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: two[:]})
+	want(reason.ServiceKeyRevoked, "op-two/service", suspend)
+}
