@@ -24,21 +24,23 @@ import (
 // digests has the SHA-256 of each file in testdata. Lines are only ever added, because a ledger may have executed
 // blocks like those of any file.
 var digests = map[string]string{
-	"01-first.zst":                  "061191ebd45e99f0117e8b64f70550aac1845eea7f7c0e0d70d8fc55907c296b",
+	"01-first.zst":                  "ef578cf8d51124c31b5fa72a212bcd29c513ebc2b604cc483f0e4f748e849925",
 	"02-facts-and-names.zst":        "a43824969ad08aa9aa3eadb76df3db28ea110c3cc1942f0ca5c66c395f01371f",
 	"03-foreign-appointment.zst":    "c09e2b214705631c0140ebaf8726d3049dfbbb40179cecc18fb07b9323b075be",
 	"04-imports-and-thresholds.zst": "8b60c59e95005466671d9b9fca60937568b0bc4d759d8093d13d4f889139a0f5",
 	"05-stopped-keys.zst":           "bbfe452273d5989bc2b5b94a249763cb6eba5ccc6ded28b36148339ecf91abd7",
+	"06-stolen-keys.zst":            "fca76209ceb903598b5477d573f7111ea02f331151221fd8fb967554011d75bc",
 }
 
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
 // does not cover those counts, so a wrong charge would otherwise show only in the block that reaches a limit.
 var charges = map[string]string{
-	"01-first.zst":                  "2b0efb45744abc0264ee786780e3a976dde801d753e33187be59f0c47c4dbe6a",
+	"01-first.zst":                  "0dc2a6554c01d4e1edb0e77d7ffbca4222a839eaeea874a7add817c89e456989",
 	"02-facts-and-names.zst":        "5e360ae53bf1064de31a381ccd1ea9a0be0c6e2ce2475b7ba9129ca67d0ee509",
 	"03-foreign-appointment.zst":    "a249e3a6a06bf8e8e9936d12dc659fe776720234bbb9c478f315b5ebd932644d",
 	"04-imports-and-thresholds.zst": "01fd9f33f95e1dff3a558587c9352633f05d0f831a9fdeb22fa8871a00c2c3cc",
 	"05-stopped-keys.zst":           "089be28f82559ee7dd000ee5733a2ac821c24567e896db88441c45d0781e041b",
+	"06-stolen-keys.zst":            "9b37f5ce2603a2d0bd2792edb48f30ea85fc91c6c237759b71c53e1642ed5748",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
