@@ -11,6 +11,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -19,11 +20,27 @@ import (
 const (
 	keyRevision  = "r" // the index of the last entry that changed one of the other records
 	keyValue     = "v" // a key of the contract: its value
-	keyRevoked   = "k" // the id of a bulk-revoked key: the time of the revocation
+	keyRevoked   = "k" // the id of a key or an organisation: its bulk revocations, as a list of revocationRecord
+	keyEnded     = "e" // the id of an organisation: the time at which the members voted to end it
+	keyOwner     = "o" // the id of a service key or a CA's key: a keyRecord
+	keyCreated   = "i" // a key of the contract: the log index of the call that first wrote it
 	keyCA        = "c" // the SHA-256 of a CA certificate: a caRecord
 	keyNamespace = "n" // the id of a PLMN's namespace: a namespaceRecord
 	keyProposal  = "p" // the index of an undecided proposal: a proposalRecord
 )
+
+// A keyRecord describes the first registration of a key.
+type keyRecord struct {
+	Owner ledger.OrgID
+	Index uint64
+}
+
+// A revocationRecord is a bulk revocation. It disables the keys that were registered before Index, and ends the links
+// that they have signed since From.
+type revocationRecord struct {
+	From, Index uint64
+	Time        ledger.Millis
+}
 
 type caRecord struct {
 	Owner      ledger.OrgID
@@ -44,6 +61,7 @@ type proposalRecord struct {
 	Delay   ledger.Millis
 	Created map[ledger.OrgID]namespaceRecord
 	Changed []ledger.OrgID
+	Ended   []ledger.OrgID // organisations
 }
 
 func key(prefix string, id []byte) []byte { return append([]byte(prefix), id...) }
@@ -75,6 +93,11 @@ type recorder struct {
 func record(tx *mirror.Tx, e *mirror.Entry) error {
 	r := recorder{tx, e}
 	if w := e.Write; w != nil && w.Contract == Name {
+		if w.Previous == 0 {
+			if err := r.put(key(keyCreated, w.Key), w.Call); err != nil {
+				return err
+			}
+		}
 		return r.set(key(keyValue, w.Key), w.Value)
 	}
 	if e.Op == nil {
@@ -82,15 +105,13 @@ func record(tx *mirror.Tx, e *mirror.Entry) error {
 	}
 	effects := &e.Op.Effects
 	for _, bulkRevocation := range effects.BulkRevocations {
-		if earlier, err := r.Get(key(keyRevoked, bulkRevocation.Target)); err != nil {
+		if err := r.revoke(bulkRevocation); err != nil {
 			return err
-		} else if earlier == nil {
-			if err := r.put(key(keyRevoked, bulkRevocation.Target), effects.Time); err != nil {
-				return err
-			}
 		}
 	}
 	switch op := e.Args.(type) {
+	case *ledger.LineKey:
+		return r.registerKey(op.Owner, op.SPKI)
 	case *ledger.CA:
 		return r.registerCA(op)
 	case *ledger.Namespace:
@@ -128,7 +149,37 @@ func (r recorder) put(key []byte, v any) error {
 	return r.set(key, value)
 }
 
+func (r recorder) revoke(b ledger.BulkRevocationEffect) error {
+	var list []revocationRecord
+	if _, err := load(r.Get, key(keyRevoked, b.Target), &list); err != nil {
+		return err
+	}
+	list = append(list, revocationRecord{From: b.From, Index: r.entry.Index, Time: r.entry.Op.Effects.Time})
+	return r.put(key(keyRevoked, b.Target), list)
+}
+
+// registerKey records a key's owner. The log records when the end of an organisation is approved, but not whether that
+// proposal then fails. Only an active organisation can register a key, so a registration proves such a failure.
+func (r recorder) registerKey(owner ledger.OrgID, spki []byte) error {
+	if err := r.set(key(keyEnded, owner[:]), nil); err != nil {
+		return err
+	}
+	id := ledger.Sum(spki)
+	earlier, err := r.Get(key(keyOwner, id[:]))
+	if earlier != nil || err != nil {
+		return err
+	}
+	return r.put(key(keyOwner, id[:]), keyRecord{Owner: owner, Index: r.entry.Index})
+}
+
 func (r recorder) registerCA(ca *ledger.CA) error {
+	authority, err := profile.ParseAuthority(ca.Certificate)
+	if err != nil {
+		return fmt.Errorf("reading a registered CA: %w", err)
+	}
+	if err := r.registerKey(ca.Owner, authority.SPKI); err != nil {
+		return err
+	}
 	if _, err := r.Organisation(ca.Owner); err != nil {
 		return err
 	}
@@ -176,9 +227,13 @@ func (r recorder) propose(p *ledger.Propose) error {
 			}
 		case *ledger.NamespaceChange:
 			pending.Changed = append(pending.Changed, op.Namespace)
+		case *ledger.OrganisationChange:
+			if op.State != nil && *op.State == ledger.OrgEnded {
+				pending.Ended = append(pending.Ended, op.Organisation)
+			}
 		}
 	}
-	if len(pending.Created)+len(pending.Changed) == 0 {
+	if len(pending.Created)+len(pending.Changed)+len(pending.Ended) == 0 {
 		return nil
 	}
 	return r.put(proposalKey(r.entry.Index), pending)
@@ -190,6 +245,11 @@ func (r recorder) approve(proposal uint64) error {
 	if !found || err != nil {
 		return err
 	}
+	for _, id := range p.Ended { // Such a proposal has no activation delay.
+		if err := r.put(key(keyEnded, id[:]), r.entry.Op.Effects.Time); err != nil {
+			return err
+		}
+	}
 	for id, n := range p.Created {
 		err = errors.Join(err, r.put(key(keyNamespace, id[:]), n))
 	}
@@ -197,6 +257,33 @@ func (r recorder) approve(proposal uint64) error {
 		err = errors.Join(err, r.disown(id, r.entry.Op.Effects.Time+p.Delay))
 	}
 	return errors.Join(err, r.Delete(proposalKey(proposal)))
+}
+
+// revocationsOf returns the bulk revocations that have disabled a key, alone or with its organisation. The end of the
+// organisation counts as one that reaches back to the start of the log.
+func revocationsOf(s *mirror.State, id []byte) ([]revocationRecord, error) {
+	get := recordsOf(s)
+	var k keyRecord
+	if _, err := load(get, key(keyOwner, id), &k); err != nil {
+		return nil, err
+	}
+	var all []revocationRecord
+	for _, target := range [][]byte{id, k.Owner[:]} {
+		var list []revocationRecord
+		if _, err := load(get, key(keyRevoked, target), &list); err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(list, func(r revocationRecord) bool { return r.Index < k.Index })...)
+	}
+	var end revocationRecord
+	ended, err := load(get, key(keyEnded, k.Owner[:]), &end.Time)
+	if err != nil {
+		return nil, err
+	}
+	if ended {
+		all = append(all, end)
+	}
+	return all, nil
 }
 
 // readAnchors returns the anchors that the PKI still supports.
@@ -245,7 +332,7 @@ func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
 }
 
 // supported reports whether the PLMN's owner added an anchor and has registered its CA for the PLMN, and whether that
-// CA's key is free of bulk revocations.
+// CA's key is still enabled.
 func supported(s *mirror.State, a *Anchor) (bool, error) {
 	var ca caRecord
 	found, err := load(recordsOf(s), key(keyCA, a.Hash[:]), &ca)
@@ -253,7 +340,7 @@ func supported(s *mirror.State, a *Anchor) (bool, error) {
 		return false, err
 	}
 	keyID := ledger.Sum(a.Chain[0].RawSubjectPublicKeyInfo)
-	if revoked, err := s.Get(Name, key(keyRevoked, keyID[:])); revoked != nil || err != nil {
+	if revocations, err := revocationsOf(s, keyID[:]); len(revocations) > 0 || err != nil {
 		return false, err
 	}
 	for record, err := range s.Scan(Name, []byte(keyNamespace)) {
@@ -311,13 +398,20 @@ func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err err
 		if stored.Stopped != 0 {
 			l.stop(time.Unix(stored.Stopped, 0))
 		}
+		var created uint64
+		if _, err := load(recordsOf(s), key(keyCreated, record.Key[len(keyValue):]), &created); err != nil {
+			return nil, err
+		}
 		for _, signer := range [][]byte{stored.Visited.Key, stored.Home.Key} {
-			var at ledger.Millis
-			if revoked, err := load(recordsOf(s), key(keyRevoked, signer), &at); err != nil {
+			revocations, err := revocationsOf(s, signer)
+			if err != nil {
 				return nil, err
-			} else if revoked {
-				l.Ended = true
-				l.stop(at.Time())
+			}
+			for _, r := range revocations {
+				if r.From <= created {
+					l.Ended = true
+					l.stop(r.Time.Time())
+				}
 			}
 		}
 		links = append(links, l)

@@ -32,7 +32,7 @@ type Link struct {
 	Home        Party     `json:"home"`
 	Created     time.Time `json:"created"`
 	SuspendedBy []string  `json:"suspended_by,omitempty"`
-	Ended       bool      `json:"-"`                // also if a key that signed it is bulk-revoked
+	Ended       bool      `json:"-"`                // also if a bulk revocation covers it, or a party has ended
 	Blocked     bool      `json:"-"`                // locally
 	Stopped     time.Time `json:"stopped,omitzero"` // since when it has been suspended, ended or blocked
 	Terms       *Terms    `json:"terms,omitempty"`  // nil if the store lacks them
@@ -52,7 +52,7 @@ const (
 	Pending   State = "pending" // its start is in the future
 	Suspended State = "suspended"
 	Blocked   State = "blocked"
-	Ended     State = "ended"    // by a party, by a replacement, by its end date, or by a signing key's bulk revocation
+	Ended     State = "ended"    // by a party, a replacement, its end date, a bulk revocation or a party's end
 	NoTerms   State = "no-terms" // the ledger has it as active, but its terms are not here
 )
 
