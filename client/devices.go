@@ -46,7 +46,6 @@ type Device struct {
 	// overruled that since; see mirror.State.Overruled.
 	Independent bool
 	LastEvent   uint64    // log index that the device's next lifecycle step must follow
-	LastChange  uint64    // log index of the newest status change of a certificate or the activation, or 0
 	AsOf        time.Time // the time of the oldest status proof; the caller must check its age
 }
 
@@ -386,7 +385,7 @@ func (d *Device) addForeign(trust tlog.NoteVerifier, reported *wire.ProvedEntry)
 	return nil
 }
 
-// status verifies the status proof of an entry, and keeps the time of the oldest proof and the newest change.
+// status verifies the status proof of an entry, and keeps the time of the oldest proof.
 func (d *Device) status(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (ledger.Status, error) {
 	s, err := verify.StatusOf(trust, []byte(reported.StatusProof), []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
@@ -394,9 +393,6 @@ func (d *Device) status(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (le
 	}
 	if d.AsOf.IsZero() || s.AsOf.Before(d.AsOf) {
 		d.AsOf = s.AsOf
-	}
-	if s.Cause != nil {
-		d.LastChange = max(d.LastChange, s.Cause.Index)
 	}
 	return s.Status, nil
 }

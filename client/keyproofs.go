@@ -209,6 +209,8 @@ func cautiousFacts(a, b wire.KeyFacts) wire.KeyFacts {
 		SuspendedByQuorum: a.SuspendedByQuorum || b.SuspendedByQuorum,
 		StoppedInBulk:     a.StoppedInBulk && b.StoppedInBulk,
 		Published:         a.Published && b.Published,
+		LastRevocation:    min(a.LastRevocation, b.LastRevocation),
+		Listed:            a.Listed && b.Listed,
 		StartsRevoked:     a.StartsRevoked && b.StartsRevoked,
 		StartsSuspended:   a.StartsSuspended || b.StartsSuspended,
 	}

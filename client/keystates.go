@@ -59,6 +59,15 @@ func (s *KeyState) Stopped() bool {
 	return len(s.Unrevoked) == 0 && (!s.Unclaimed || s.Blocklisted)
 }
 
+// KeepStopped returns the operation that withdraws the earlier approvals to bring the device back. It returns nil if
+// the device is not stopped, or if no approval could bring it back.
+func (s *KeyState) KeepStopped() []byte {
+	if !s.Known || !s.Stopped() || s.Unclaimed || s.Retired {
+		return nil
+	}
+	return ledger.EncodeBody(ledger.OpKeepStopped, ledger.KeepStopped{Target: s.Current})
+}
+
 // Revives reports whether the certificate in the query brings a stopped device back if the admins countersign it.
 func (s *KeyState) Revives() bool {
 	return s.Known && s.Stopped() && !s.Rekeyed && !s.Blocklisted && !s.Retired && !s.Published && !s.StartsRevoked

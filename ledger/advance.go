@@ -2,7 +2,10 @@ package ledger
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
+
+	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // OpAdvanceStatus revokes or suspends a key or a certificate before its organisation publishes it.
@@ -25,11 +28,49 @@ type AdvanceStatus struct {
 	// the key's other certificates.
 	Reason     uint64  `cbor:"5,keyasint"`
 	Invalidity *Millis `cbor:"6,keyasint,omitempty"` // when the signer believes the key was compromised; unverified
+	// Listing puts the certificate on its CA's CRLs. It is optional, and only for ScopeCertificate.
+	Listing *CRLListing `cbor:"7,keyasint,omitempty"`
+}
+
+// A CRLListing says how a CRL names an unpublished certificate (RFC 5280 section 5.1.2.6). A relying party that checks
+// only the CRL would otherwise accept that certificate.
+//
+// It counts only if the CA belongs to the operation's organisation, and only until that CA publishes a certificate with
+// this serial number. The members refuse it with reason.CertIDTaken if the CA has done so already.
+type CRLListing struct {
+	_        struct{} `cbor:",toarray"`
+	CAKey    Hash     // SHA-256 of the CA's SubjectPublicKeyInfo
+	Serial   []byte   // the content octets of the serial number, 1 to 64 bytes
+	NotAfter Millis
+}
+
+const maxListedSerial = 64
+
+// CRLListingOf returns the listing of a certificate on the CRLs of the CA with a SubjectPublicKeyInfo. It returns nil
+// if that CA has not signed the certificate, or if the serial number cannot name it.
+func CRLListingOf(cert *profile.Certificate, caSPKI []byte) *CRLListing {
+	if cert.SharesSerialNumber() || len(cert.Serial) == 0 || len(cert.Serial) > maxListedSerial {
+		return nil
+	}
+	key, err := profile.ParseCertifiedKey(caSPKI)
+	if err != nil || !cert.IssuedBy(key) {
+		return nil
+	}
+	return &CRLListing{CAKey: Sum(caSPKI), Serial: cert.Serial, NotAfter: Millis(max(cert.NotAfter, 0) * 1000)}
 }
 
 func (a *AdvanceStatus) check() error {
 	if a.Action != Revoke && a.Action != Suspend || a.Scope != ScopeCertificate && a.Scope != ScopeKey {
 		return fmt.Errorf("invalid action %d or scope %d for a status in advance", a.Action, a.Scope)
+	}
+	if a.Listing == nil {
+		return nil
+	}
+	if a.Scope != ScopeCertificate {
+		return errors.New("a CRL cannot list a key")
+	}
+	if n := len(a.Listing.Serial); n == 0 || n > maxListedSerial {
+		return fmt.Errorf("the serial number has %d bytes, and must have 1 to %d", n, maxListedSerial)
 	}
 	return nil
 }

@@ -51,6 +51,7 @@ func (t *Tx) DecodeCanonical(data []byte) bool {
 	}
 	t.Work = optional(8)
 	t.Weight = optional(9)
+	t.Before = optional(10)
 	return r.Done() && mode == uint64(t.Mode) && pairs == fields
 }
 

@@ -330,6 +330,7 @@ var operations = map[Op]struct {
 	OpReturn:             {newArgs[Return], "return"},
 	OpBatch:              {newArgs[Manifest], "batch"},
 	OpRework:             {newArgs[Rework], "rework"},
+	OpKeepStopped:        {newArgs[KeepStopped], "keep-stopped"},
 	OpForeign:            {newArgs[Foreign], "foreign"},
 	OpIssue:              {newArgs[Issue], "issue"},
 	OpConsortium:         {newArgs[Consortium], "consortium"},

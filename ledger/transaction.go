@@ -32,6 +32,9 @@ type Tx struct {
 	// Weight is the signature weight that the operations may use together, at most MaxWeight. If it is 0, [SignTx] and
 	// [NewOffer] set it to the [Weight] of the operations. Genesis declares none.
 	Weight uint64 `cbor:"9,keyasint,omitempty"`
+	// Before is the size of the log when an offer was written, or 0. The transaction brings no device back that was
+	// revoked at this log index or later, because its signers may not have known of that revocation.
+	Before uint64 `cbor:"10,keyasint,omitempty"`
 }
 
 // ID returns the transaction id.

@@ -46,11 +46,15 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpAdvanceStatus: {&ledger.AdvanceStatus{
 			Owner: ledger.OrgID{1}, Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: h, Reason: ledger.Superseded,
 			Invalidity: new(ledger.Millis(1)),
+		}, &ledger.AdvanceStatus{
+			Owner: ledger.OrgID{1}, Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: h,
+			Listing: &ledger.CRLListing{CAKey: h, Serial: []byte{1}, NotAfter: 1},
 		}},
 
 		ledger.OpForeign:            {&ledger.Foreign{}},
 		ledger.OpBatch:              {&ledger.Manifest{}},
 		ledger.OpRework:             {&ledger.Rework{}},
+		ledger.OpKeepStopped:        {&ledger.KeepStopped{}},
 		ledger.OpConsortium:         {&ledger.Consortium{}},
 		ledger.OpOrganisation:       {&ledger.Organisation{}},
 		ledger.OpNamespace:          {&ledger.Namespace{}},

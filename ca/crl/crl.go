@@ -81,7 +81,7 @@ func FileName(shard int) string { return strconv.Itoa(shard) + ".crl" }
 
 // An Entry is a revoked or suspended certificate.
 type Entry struct {
-	Index    uint64 // log index of its publication
+	Index    uint64 // log index of its publication, or of its status in advance if it is unpublished
 	Serial   *big.Int
 	NotAfter time.Time
 	Since    time.Time // block time of the revocation or suspension

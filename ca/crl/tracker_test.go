@@ -207,3 +207,54 @@ func TestTracker(t *testing.T) {
 		1: ledger.AffiliationChanged, 2: ledger.Cessation, 5: ledger.Superseded, 6: ledger.Superseded,
 	})
 }
+
+func TestUnpublishedCertificatesAreListed(t *testing.T) {
+	v := newVendor(t)
+	key := newKey()
+	list := func(org string, serial byte) (owner ledger.OrgID) {
+		admins := v.net.AdminKeys(t, org)
+		owner = testkit.Must(v.net.Client.Registry().Key(t.Context(), admins[0].KeyID())).Owner
+		v.operate(ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+			Owner:  owner,
+			Action: ledger.Revoke,
+			Scope:  ledger.ScopeCertificate,
+			Target: ledger.Hash{serial},
+			Listing: &ledger.CRLListing{
+				CAKey:    signerOf(key).KeyID(),
+				Serial:   []byte{serial},
+				NotAfter: ledger.MillisOf(time.Now().Add(time.Hour)),
+			},
+		}), admins...)
+		return owner
+	}
+	owner := list("acme-cells", 1) // Uniting sends the statuses before it registers the CA.
+	issuer := v.register(key)
+	list("acme-cells", 2)
+	list("op-one", 3)
+
+	trackers := map[*mirror.Mirror]*mirror.Tracker{}
+	for _, cfg := range []mirror.Config{{CAs: []*x509.Certificate{issuer}}, {Owner: owner}} {
+		cfg.Client = v.net.Client
+		cfg.Dir = t.TempDir()
+		cfg.MaxAge = time.Hour
+		m := testkit.Must(mirror.Open(cfg))
+		defer m.Close()
+		trackers[m] = mirror.NewTrackerOf(m, issuer)
+	}
+	check := func(want string) {
+		t.Helper()
+		for m, tracker := range trackers {
+			testkit.Check(t, m.Sync(t.Context()))
+			var serials []*big.Int
+			for _, e := range testkit.Must(tracker.State()).Entries {
+				serials = append(serials, e.Serial)
+			}
+			if fmt.Sprint(serials) != want {
+				t.Errorf("the CRL lists %v, want %s", serials, want)
+			}
+		}
+	}
+	check("[1 2]")
+	v.publish(issuer, key, 2) // It is another certificate, and good for every other reader.
+	check("[1]")
+}

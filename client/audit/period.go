@@ -168,7 +168,7 @@ func (w *walker) entry(at uint64, raw []byte) error {
 	switch args.(type) {
 	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange, *ledger.AdvanceStatus:
 		return nil // Counted above. There may be millions.
-	case *ledger.Call, *ledger.Appoint, *ledger.Source:
+	case *ledger.Call, *ledger.Appoint, *ledger.Source, *ledger.KeepStopped:
 		return nil // re-executed, but too many to list
 	case ledger.LifecycleStep:
 		if e.Op.Effects.Owner != nil {

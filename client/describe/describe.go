@@ -89,6 +89,8 @@ func (n Names) describe(args any, id string) *Description {
 		return n.returnDevice(op)
 	case *ledger.Manifest:
 		return n.manifest(op)
+	case *ledger.KeepStopped:
+		return n.keepStopped(op)
 	case *ledger.Rework:
 		return n.rework(op)
 	case *ledger.Foreign:

@@ -68,7 +68,19 @@ func (n Names) advanceStatus(op *ledger.AdvanceStatus) *Description {
 	if op.Invalidity != nil {
 		x.add("invalid since", "%s", timestamp(op.Invalidity.Time()))
 	}
+	if l := op.Listing; l != nil {
+		x.add("listed by", "the CRLs of the CA with key %x", l.CAKey)
+		x.add("listed as", "serial number %x", l.Serial)
+		x.add("valid", "until %s", timestamp(l.NotAfter.Time()))
+	}
 	return x.plural(op.Target, many)
+}
+
+func (n Names) keepStopped(op *ledger.KeepStopped) *Description {
+	x := offerable("keep %s stopped", n.DeviceName(op.Target))
+	x.add("effect", "no earlier offer or approval of a rework brings it back")
+	x.plural(op.Target, counted("keep %s devices stopped"))
+	return n.device(x, op.Target, nil)
 }
 
 // Blocklists reports whether a change blocklists the certificate's key permanently.

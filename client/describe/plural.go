@@ -28,7 +28,7 @@ func counted(format string, args ...any) func(count, holders string) *Descriptio
 func aboutTarget(d Detail) bool {
 	switch d.Label {
 	case "key", "owner", "holder", "only after", "appointee", "warning",
-		"subject", "DNS name", "valid", "certified key", "certificate", "commitment":
+		"subject", "DNS name", "valid", "certified key", "certificate", "commitment", "listed as":
 		return true
 	}
 	return false

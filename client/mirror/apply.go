@@ -140,6 +140,11 @@ func (tx *Tx) operation(e *Entry) error {
 			return err
 		}
 	}
+	if tx.limited() {
+		if err := tx.noteUnpublished(e); err != nil {
+			return err
+		}
+	}
 	for run := range effects.StatusChanges(e.Index) {
 		to := entryStatus{Status: run.Status, Cause: e.Index, Since: effects.Time}
 		if a := effects.Advance; a != nil && run.First == e.Index {

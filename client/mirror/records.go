@@ -30,6 +30,8 @@ const (
 	keyChange      = 'j' // index of an entry, then index of a publication that it changed -> nothing
 	keyHeld        = 'h' // index of an entry -> hash of the device that it concerns; see State.HeldChanges
 	keyExpiry      = 'e' // a certificate's notAfter in 8 bytes, then the key of a record to delete with it -> nothing
+	keyCAOwner     = 'w' // id of a CA's key -> id of its organisation, as it is
+	keyUnpublished = 'u' // id of a CA's key, id of an organisation, then a serial number -> unpublishedRecord
 	keyOnce        = 'o' // the name of a task that Mirror.Once has completed -> nothing
 	keyHook        = 'x' // a hook's name, a zero byte, then its key -> its value, as it is
 )

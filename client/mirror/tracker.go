@@ -23,6 +23,8 @@ type Tracker struct {
 	state   crl.State
 	listed  map[uint64]crl.Entry // by Index
 	serials map[string]bool      // of listed, in hexadecimal
+
+	unpublished []crl.Entry // the certificates that have only a status in advance
 }
 
 // NewTracker returns a Tracker for a mirror that is limited to one CA with [Config.CAs].
@@ -50,7 +52,7 @@ func (t *Tracker) State() (*crl.State, error) {
 	return new(t.state), nil
 }
 
-// Lists reports whether the newest state has a certificate with the serial number.
+// Lists reports whether the newest state has a published certificate with the serial number.
 func (t *Tracker) Lists(serial *big.Int) (bool, error) {
 	_, err := t.State()
 	t.mu.Lock()
@@ -64,7 +66,12 @@ func (t *Tracker) update(s *State, asOf time.Time) error {
 		t.state.Size = 0
 	}
 	if s.LastChange >= t.state.Size {
-		changed := false
+		unpublished, err := s.unpublished(t.caKey)
+		if err != nil {
+			return err
+		}
+		sameIndex := func(a, b crl.Entry) bool { return a.Index == b.Index }
+		changed := !slices.EqualFunc(unpublished, t.unpublished, sameIndex)
 		for c, err := range s.Changes(t.state.Size) {
 			if err != nil {
 				return err
@@ -88,9 +95,9 @@ func (t *Tracker) update(s *State, asOf time.Time) error {
 			maps.DeleteFunc(t.listed, func(_ uint64, e crl.Entry) bool {
 				return e.NotAfter.Add(crl.MaxLifetime).Before(asOf)
 			})
-			t.state.Entries = slices.SortedFunc(maps.Values(t.listed), func(a, b crl.Entry) int {
-				return cmp.Compare(a.Index, b.Index)
-			})
+			t.state.Entries = slices.AppendSeq(slices.Clone(unpublished), maps.Values(t.listed))
+			slices.SortFunc(t.state.Entries, func(a, b crl.Entry) int { return cmp.Compare(a.Index, b.Index) })
+			t.unpublished = unpublished
 			t.serials = make(map[string]bool, len(t.listed))
 			for _, e := range t.listed {
 				t.serials[e.Serial.Text(16)] = true

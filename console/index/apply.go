@@ -121,7 +121,8 @@ func (w *writer) operation(op *ledger.OpEntry) error {
 		err = w.lifecycleStep(a, &op.Effects)
 	case *ledger.Call:
 		err = w.note(CallsOf(a.Contract), w.at.size)
-	case *ledger.StatusChange, *ledger.AdvanceStatus, *ledger.Manifest: // The effects say all that the index needs.
+	case *ledger.StatusChange, *ledger.AdvanceStatus, *ledger.KeepStopped, *ledger.Manifest:
+		// The effects say all that the index needs.
 	default:
 		if topic := ChangesOf(describe.Operation(wire.OperationIn(op), describe.Names{})); topic != "" {
 			err = w.note(topic, w.at.size)

@@ -11,6 +11,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/enroll/station"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
@@ -212,6 +214,66 @@ func batchRework(w *world, d *device) string {
 	return "see above"
 }
 
+// signOffer countersigns a certificate of a device that is not stopped, and leaves the offer with the line.
+func signOffer(w *world, d *device) string {
+	if !d.hasLifecycle() || d.stopped() {
+		return ""
+	}
+	return w.writeOffer(d)
+}
+
+func (w *world) writeOffer(d *device) string {
+	l := w.newLot([]*device{d})
+	w.mustRun("batch submit --signer %s %s --offer %[3]s.offer %[3]s",
+		w.keyFile(vendor, "line"), w.adminFlags(vendor), l.path)
+	w.offers[d] = l
+	return l.path
+}
+
+// submitOffer submits a countersigned offer without the checks of "quorate sign".
+func submitOffer(w *world, d *device) string {
+	l := w.offers[d]
+	if l == nil {
+		return ""
+	}
+	delete(w.offers, d)
+	text := testkit.Must(os.ReadFile(filepath.Join(w.dir, l.path+".offer")))
+	submission := testkit.Must(testkit.Must(ledger.ParseOffer(text)).Submission())
+	testkit.Must(w.Client.Transact(w.t.Context(), submission))
+	w.arrived(l)
+	if l.items[0].index == 0 {
+		return ""
+	}
+	return l.path
+}
+
+// thinkAgain lets the admins approve the return of a stopped device, and then revoke it again. The line submits both
+// approvals afterwards.
+func thinkAgain(w *world, d *device) string {
+	if !d.hasLifecycle() || !d.stopped() || d.retired {
+		return ""
+	}
+	w.approveNewKey(d)
+	w.writeOffer(d)
+	what := pick(w, recallBySerial, recallBySerial, certRevokeDevice, certRevokeAgain, recallNewFile)(w, d)
+	submitOffer(w, d)
+	submitRework(w, d)
+	return what
+}
+
+func certRevokeAgain(w *world, d *device) string {
+	c := pick(w, d.identities...)
+	w.mustRun("cert revoke %s %s", w.adminFlags(vendor), w.write("one.pem", ca.EncodeCertificate(c.Raw)))
+	return fmt.Sprint("cert revoke FILE of entry ", c.index)
+}
+
+// recallNewFile recalls a whole batch that has a stopped device, but has published nothing.
+func recallNewFile(w *world, d *device) string {
+	l := w.importLot([]*certificate{w.identity(d, d.key, false, year)})
+	w.mustRun("batch revoke %s %s", w.adminFlags(vendor), l.path)
+	return "batch revoke " + l.path
+}
+
 // recallBySerial must exit with 0 exactly if the device is stopped afterwards.
 func recallBySerial(w *world, d *device) string {
 	if w.lots[d] == nil {
@@ -225,6 +287,11 @@ func recallBySerial(w *world, d *device) string {
 	d.recall(why == "keyCompromise")
 	if ok != d.stopped() && (ok || !d.reworked) {
 		w.fail(d, "the device should be %s, and a recall for %s succeeds: %t\n%s", d.status(), why, ok, out)
+	}
+	for _, c := range w.lots[d].items {
+		if ok && c.device == d && c.index == 0 && !c.selfIssued() {
+			w.unpublished = append(w.unpublished, c)
+		}
 	}
 	return why
 }

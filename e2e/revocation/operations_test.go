@@ -197,6 +197,10 @@ func approveRework(w *world, d *device) string {
 	if !d.hasLifecycle() || d.stopped() {
 		return ""
 	}
+	return w.approveNewKey(d)
+}
+
+func (w *world) approveNewKey(d *device) string {
 	old := w.record(d)
 	c := w.identity(d, devnettest.NewKey(w.t), false, year)
 	body := ledger.EncodeBody(ledger.OpPublish, c.publication())

@@ -101,9 +101,14 @@ func (w *world) compare(devices []*device) {
 	w.awaitProofs(devices...)
 	snapshot := testkit.Must(w.Client.Snapshot(w.t.Context(), nil, func(*verify.Snapshot) error { return nil }))
 	lists := map[*x509.Certificate][]byte{}
-	for _, c := range w.certificates {
+	for _, c := range slices.Concat(w.certificates, w.unpublished) {
 		if c.operator == "" && !c.selfIssued() && lists[c.issuer] == nil {
 			lists[c.issuer] = w.vendorCRL(c.issuer)
+		}
+	}
+	for _, c := range w.unpublished {
+		if got := searchCRL(lists[c.issuer], c).status; got != "revoked" {
+			w.fail(c.device, "by the vendor's CRL, its unpublished certificate is %s", got)
 		}
 	}
 	for _, d := range devices {

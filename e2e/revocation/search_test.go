@@ -34,6 +34,7 @@ func attacks() []step {
 		{"publish", 12, publish},
 		{"rekey", 8, rekey},
 		{"submit a rework", 3, submitRework},
+		{"submit an offer", 3, submitOffer},
 		{"resume", 12, changeIdentity(good)},
 		{"enrol", 20, enrol},
 	}
@@ -56,6 +57,8 @@ func allSteps() []step {
 		{"renew", 10, renew},
 		{"renew many times", 1, renewManyTimes},
 		{"approve a rework", 5, approveRework},
+		{"countersign an offer", 3, signOffer},
+		{"approve a return, and revoke again", 3, thinkAgain},
 		{"transfer", 3, transfer},
 		{"return", 1, giveBack},
 		{"retire", 1, retire},

@@ -62,6 +62,8 @@ type world struct {
 	foreign      []operators.Identity // that op-one has bought, and no round has used yet
 	lots         map[*device]*lot
 	reworks      map[*device]*rework // approved, but not submitted yet
+	offers       map[*device]*lot    // countersigned, but not submitted yet
+	unpublished  []*certificate      // from a CA, and in the file of a recalled board
 	effects      *sync.Map           // the names of the steps that have taken effect
 }
 
@@ -74,6 +76,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		dir:     t.TempDir(),
 		lots:    map[*device]*lot{},
 		reworks: map[*device]*rework{},
+		offers:  map[*device]*lot{},
 	}
 	w.channel = w.StartPrivate(t, time.Now)
 	w.Deploy(t, "probe", probeContract, nil)

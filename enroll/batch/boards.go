@@ -1,12 +1,14 @@
 package batch
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -22,6 +24,34 @@ type board struct {
 	serial string      // a name that a Selection accepts; empty if only the ledger has named the board
 	device ledger.Hash // zero if only the ledger has named the board
 	query  client.KeyQuery
+	issued []issuedCertificate // its certificates from a CA; query names the first
+}
+
+// An issuedCertificate is a board's certificate from a CA. A relying party that checks only CRLs accepts it even if it
+// is not published, until a CRL lists it.
+type issuedCertificate struct {
+	der    []byte
+	issuer []byte // the CA's certificate
+	tbs    ledger.Hash
+	// listing is set while the certificate is neither published nor listed.
+	listing *ledger.CRLListing
+}
+
+// note updates c.listing from the state of the certificate.
+func (c *issuedCertificate) note(state *client.KeyState) {
+	c.listing = nil
+	if state.Published || state.Listed {
+		return
+	}
+	cert, err := profile.Read(c.der)
+	if err != nil {
+		return
+	}
+	authority, err := profile.ParseAuthority(c.issuer)
+	if err != nil {
+		return // Nobody can register that CA, so it gets no CRL from the ledger.
+	}
+	c.listing = ledger.CRLListingOf(cert, authority.SPKI)
 }
 
 // Boards collects the devices that a recall names, from any number of batches. It counts a device once, even if it has
@@ -33,9 +63,9 @@ type Boards struct {
 
 	list       []board
 	unreadable []Result
-	seen       map[[2]ledger.Hash]bool // by key and device
-	named      map[string]string       // from a selected subject to its serial on the ledger
-	cas        map[string]record.CA    // by certificate
+	seen       map[[2]ledger.Hash]int // from a key and a device to the index in list
+	named      map[string]string      // from a selected subject to its serial on the ledger
+	cas        map[string]record.CA   // by certificate
 }
 
 // NewBoards returns an empty collection of an organisation's boards, which takes only the selected ones.
@@ -44,7 +74,7 @@ func NewBoards(c *client.Client, owner ledger.OrgID, only Selection) *Boards {
 		client: c,
 		owner:  owner,
 		only:   only,
-		seen:   map[[2]ledger.Hash]bool{},
+		seen:   map[[2]ledger.Hash]int{},
 		named:  map[string]string{},
 		cas:    map[string]record.CA{},
 	}
@@ -116,6 +146,7 @@ func (b *Boards) Add(ctx context.Context, it Item, profileID uint64, issuer []by
 		// The serial depends on the CA's registration, which is unverified. A published certificate settles that the
 		// key is this board's.
 		next.query.TBS = cert.TBSHash
+		next.issued = []issuedCertificate{{der: slices.Clone(it.DER), issuer: issuer, tbs: cert.TBSHash}}
 	}
 	if selected || b.only == nil {
 		b.add(next)
@@ -125,9 +156,19 @@ func (b *Boards) Add(ctx context.Context, it Item, profileID uint64, issuer []by
 
 func (b *Boards) add(next board) {
 	id := [2]ledger.Hash{next.query.Key, next.device}
-	if !b.seen[id] {
-		b.seen[id] = true
+	i, seen := b.seen[id]
+	if !seen {
+		b.seen[id] = len(b.list)
 		b.list = append(b.list, next)
+		return
+	}
+	known := &b.list[i]
+	for _, c := range next.issued {
+		same := func(other issuedCertificate) bool { return bytes.Equal(other.der, c.der) }
+		if !slices.ContainsFunc(known.issued, same) {
+			known.issued = append(known.issued, c)
+		}
+		known.query.TBS = known.issued[0].tbs
 	}
 }
 

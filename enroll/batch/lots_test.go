@@ -288,7 +288,7 @@ func TestSubjectsThatHideTheDevice(t *testing.T) {
 
 func TestReviewOfSoldDevices(t *testing.T) {
 	var r Review
-	sold := client.Device{Holder: ledger.OrgID{1}, Activation: ledger.Good, LastEvent: 7}
+	sold := client.Device{Holder: ledger.OrgID{1}, Activation: ledger.Good}
 	independent := sold
 	independent.Independent = true
 	got := []reason.Code{
@@ -301,7 +301,7 @@ func TestReviewOfSoldDevices(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if r.Replaced != 4 || r.Sold != 3 || r.Activated != 3 || r.Approval.Before != 8 {
+	if r.Replaced != 4 || r.Sold != 3 || r.Activated != 3 {
 		t.Errorf("the review is %+v", r)
 	}
 }

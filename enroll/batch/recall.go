@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -34,6 +35,8 @@ type recalled struct {
 	state    client.KeyState
 	logIndex uint64      // of its last accepted revocation
 	refusal  reason.Code // of its last refused one
+	// confirmed says that this recall has revoked the board or kept it stopped, so that no earlier approval counts.
+	confirmed bool
 }
 
 // NewRecall returns the recall of some boards, for a reason of RFC 5280 section 5.3.1.
@@ -46,8 +49,8 @@ func NewRecall(boards *Boards, why uint64) *Recall {
 }
 
 // Run stops the boards, reads their state afterwards, and reports each to sink. It passes the operations to approve
-// before the admins' keys sign them. A board that is stopped already counts as done, so a recall can be repeated after
-// an interruption.
+// before the admins' keys sign them. A board that is stopped already is kept stopped, see [ledger.KeepStopped], so a
+// recall can be repeated after an interruption.
 func (r *Recall) Run(ctx context.Context, admins []ledger.Signer, approve func([][]byte) error, sink Sink) error {
 	if err := r.read(ctx, 0); err != nil {
 		return err
@@ -87,19 +90,34 @@ func (r *Recall) Plan(ctx context.Context, sink Sink) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = r.report(ctx, sink, func(b *recalled) (res Result) {
+	// The keys come first in the operations, so they get the quota first.
+	short := map[*recalled]Result{}
+	take := func(b *recalled) {
+		if code, detail := left.take(true); code != reason.Accepted {
+			short[b] = Result{Code: code, Detail: detail}
+		}
+	}
+	for i := range r.boards {
+		if b := &r.boards[i]; !b.state.Known && !b.state.RevokedInAdvance {
+			take(b)
+		}
+	}
+	for i := range r.boards {
+		for range r.listings(&r.boards[i]) {
+			take(&r.boards[i])
+		}
+	}
+	err = r.report(ctx, sink, func(b *recalled) Result {
+		if res, refused := short[b]; refused {
+			return res
+		}
 		switch {
-		case len(r.revocations(b)) == 0:
+		case len(r.revocations(b)) == 0 && len(r.listings(b)) == 0:
 			return r.result(b)
 		case b.state.SuspendedByQuorum && r.reason != ledger.KeyCompromise:
 			return Result{Code: reason.HigherAuthority, Detail: "a quorum has suspended it"}
-		case !b.state.Known && !b.state.RevokedInAdvance:
-			res.Code, res.Detail = left.take(true)
 		}
-		if res.Code == reason.Accepted {
-			res.Detail = remark(&b.state)
-		}
-		return res
+		return Result{Detail: remark(&b.state)}
 	})
 	if err != nil {
 		return nil, err
@@ -120,6 +138,7 @@ func (r *Recall) Check(ctx context.Context, at uint64, planned []ledger.BatchID,
 		ending[id.String()] = true
 	}
 	return r.report(ctx, sink, func(b *recalled) Result {
+		b.confirmed = !b.state.Stopped() // The planned revocation stops it, or nothing does.
 		b.state.Unrevoked = slices.DeleteFunc(b.state.Unrevoked, func(c wire.UnrevokedCertificate) bool {
 			return ending[c.Batch]
 		})
@@ -127,23 +146,31 @@ func (r *Recall) Check(ctx context.Context, at uint64, planned []ledger.BatchID,
 	})
 }
 
-// StoppedEarlier reports whether the recall has found a published device stopped already.
-// See [client.Registry.OpenReworks].
-func (r *Recall) StoppedEarlier() bool {
-	return slices.ContainsFunc(r.boards, func(b recalled) bool {
-		return b.state.Known && !b.state.Unclaimed && b.state.Stopped() && b.logIndex == 0
+// StoppedBefore returns a [ledger.KeepStopped] for each board that [Recall.Check] has found stopped, and that no entry
+// has revoked since a log index.
+func (r *Recall) StoppedBefore(index uint64) [][]byte {
+	return r.collect(func(b *recalled) [][]byte {
+		if b.state.LastRevocation >= index {
+			return nil
+		}
+		return r.keeping(b)
 	})
 }
 
-// UnpublishedOfCA returns the number of boards whose certificate is from a CA, and is not published. The ledger does
-// not know their serial numbers, so no CRL can list them.
-func (r *Recall) UnpublishedOfCA() (n int) {
-	for _, b := range r.boards {
-		if b.query.TBS != (ledger.Hash{}) && !b.state.Published {
-			n++
+// KeepStopped submits the operations of [Recall.StoppedBefore], and fails unless the ledger accepts them all.
+func (r *Recall) KeepStopped(ctx context.Context, index uint64, admins []ledger.Signer) error {
+	bodies := r.StoppedBefore(index)
+	verdicts := map[string]ledger.Verdict{}
+	if _, err := r.send(ctx, bodies, admins, verdicts); err != nil {
+		return err
+	}
+	for i := range r.boards {
+		b := &r.boards[i]
+		if v, sent := verdicts[string(b.state.KeepStopped())]; sent && v.Code != reason.Accepted {
+			return reason.New(v.Code, "keeping the device with key %x stopped", b.state.Current)
 		}
 	}
-	return n
+	return nil
 }
 
 // read reads the state of all boards.
@@ -153,12 +180,28 @@ func (r *Recall) read(ctx context.Context, at uint64) error {
 		for i := range part {
 			queries[i] = part[i].query
 		}
+		answeredBy := map[*issuedCertificate]int{} // the index of its query
+		for i, b := range part {
+			for j := range b.issued {
+				c := &b.issued[j]
+				answeredBy[c] = i
+				if c.tbs != b.query.TBS {
+					answeredBy[c] = len(queries)
+					further := b.query
+					further.TBS = c.tbs
+					queries = append(queries, further)
+				}
+			}
+		}
 		states, err := r.Keys.Read(ctx, queries, at)
 		if err != nil {
 			return struct{}{}, fmt.Errorf("reading the state of the devices: %w", err)
 		}
-		for i, state := range states {
-			part[i].state = state
+		for i := range part {
+			part[i].state = states[i]
+		}
+		for c, i := range answeredBy {
+			c.note(&states[i])
 		}
 		return struct{}{}, nil
 	}
@@ -171,7 +214,7 @@ func (b *recalled) sharesKey() bool {
 	return s.Known && !s.Unclaimed && !s.Published && b.device != (ledger.Hash{}) && s.Device != b.device
 }
 
-// revocations returns the operations that a board still needs.
+// revocations returns the operations that stop a board.
 func (r *Recall) revocations(b *recalled) (bodies [][]byte) {
 	s, compromise := &b.state, r.reason == ledger.KeyCompromise
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: s.Current, Reason: r.reason}
@@ -195,11 +238,57 @@ func (r *Recall) revocations(b *recalled) (bodies [][]byte) {
 	return bodies
 }
 
-// operations returns the operations that the boards still need, each once.
-func (r *Recall) operations() (bodies [][]byte) {
+// listings returns the operations that put a board's unpublished certificates on the CRLs of their CAs.
+func (r *Recall) listings(b *recalled) (bodies [][]byte) {
+	if (b.state.Reworked || b.sharesKey()) && !b.state.Stopped() {
+		return nil
+	}
+	for _, c := range b.issued {
+		if c.listing == nil {
+			continue
+		}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+			Owner:   b.query.Owner,
+			Action:  ledger.Revoke,
+			Scope:   ledger.ScopeCertificate,
+			Target:  c.tbs,
+			Reason:  r.reason,
+			Listing: c.listing,
+		}))
+	}
+	return bodies
+}
+
+// keeping returns the operation for a board that something else has stopped, if it needs one.
+func (r *Recall) keeping(b *recalled) [][]byte {
+	if b.confirmed {
+		return nil
+	}
+	body := b.state.KeepStopped()
+	if body == nil || len(r.revocations(b)) > 0 {
+		return nil
+	}
+	return [][]byte{body}
+}
+
+// operations returns the operations that the boards still need, the most urgent first.
+func (r *Recall) operations() [][]byte {
+	var published, inAdvance [][]byte
+	for _, body := range r.collect(r.revocations) {
+		if ledger.Announces(body, ledger.OpStatus) {
+			published = append(published, body)
+		} else {
+			inAdvance = append(inAdvance, body)
+		}
+	}
+	return slices.Concat(published, inAdvance, r.collect(r.listings), r.collect(r.keeping))
+}
+
+// collect returns the operations that a function has for the boards, each once.
+func (r *Recall) collect(operationsOf func(*recalled) [][]byte) (bodies [][]byte) {
 	seen := map[string]bool{}
 	for i := range r.boards {
-		for _, body := range r.revocations(&r.boards[i]) {
+		for _, body := range operationsOf(&r.boards[i]) {
 			if !seen[string(body)] {
 				seen[string(body)] = true
 				bodies = append(bodies, body)
@@ -217,8 +306,7 @@ func (r *Recall) send(
 		return r.from.client.Operate(ctx, part, ledger.EachAlone, time.Now(), admins...)
 	}
 	next := 0
-	transactions := slices.Chunk(bodies, ledger.OperationsFor(len(admins)))
-	err = pipeline(ctx, inFlight, transactions, work, func(result ledger.Result) error {
+	note := func(result ledger.Result) error {
 		at = max(at, result.LogIndex)
 		for _, v := range result.Verdicts {
 			verdicts[string(bodies[next])] = v
@@ -228,24 +316,55 @@ func (r *Recall) send(
 			}
 		}
 		return nil
-	})
-	return at, err
+	}
+	// Each kind of operation has its own transactions, because only those with nothing but revocations of published
+	// certificates get through when the admins' allowance is used up.
+	for next < len(bodies) {
+		kind, _, err := ledger.ParseBody(bodies[next])
+		if err != nil {
+			return at, err
+		}
+		end := next + 1
+		for end < len(bodies) && ledger.Announces(bodies[end], kind) {
+			end++
+		}
+		transactions := slices.Chunk(bodies[next:end], ledger.OperationsFor(len(admins)))
+		if err := pipeline(ctx, inFlight, transactions, work, note); err != nil {
+			return at, err
+		}
+	}
+	return at, nil
 }
 
 // noteVerdicts notes what the ledger has said about the operations for a board.
 func (r *Recall) noteVerdicts(b *recalled, verdicts map[string]ledger.Verdict) {
+	for _, body := range r.keeping(b) {
+		b.refusal = verdicts[string(body)].Code
+		b.confirmed = b.refusal == reason.Accepted
+	}
+	for _, body := range r.listings(b) {
+		b.note(verdicts[string(body)])
+	}
 	bodies := r.revocations(b)
 	b.query.Revoked = b.state.Stopped() || len(bodies) > 0
 	for _, body := range bodies {
 		v := verdicts[string(body)]
+		b.note(v)
 		if v.Code == reason.Accepted {
-			b.logIndex = v.LogIndex
-			continue
+			b.confirmed = true
+		} else {
+			b.query.Revoked = false
 		}
-		b.query.Revoked = false
-		if v.Code != reason.AlreadyRevoked {
-			b.refusal = v.Code
-		}
+	}
+}
+
+func (b *recalled) note(v ledger.Verdict) {
+	switch v.Code {
+	case reason.Accepted:
+		b.logIndex = v.LogIndex
+	case reason.AlreadyRevoked:
+	default:
+		b.refusal = v.Code
 	}
 }
 
@@ -254,6 +373,13 @@ func (r *Recall) result(b *recalled) Result {
 	s := &b.state
 	done := s.Stopped() && (r.reason != ledger.KeyCompromise || s.Compromised)
 	switch {
+	case done && len(r.listings(b)) > 0:
+		return Result{
+			Code:   cmp.Or(b.refusal, reason.DeviceNotStopped),
+			Detail: "its key is revoked, but no CRL lists its unpublished certificate",
+		}
+	case done && b.refusal != reason.Accepted && len(r.keeping(b)) > 0:
+		return Result{Code: b.refusal, Detail: "it is stopped, but an earlier approval can still bring it back"}
 	case done && b.logIndex == 0:
 		return Result{Detail: "already revoked"}
 	case done:

@@ -95,6 +95,11 @@ func (f *File) Review(ctx context.Context, c *client.Client, sink Sink) (*Review
 	if r.Approval.Root, _, err = f.Contents(); err != nil {
 		return nil, err
 	}
+	_, head, err := c.Checkpoint(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.Approval.Before = head.Size
 	for _, p := range f.extents {
 		s, err := f.slice(p)
 		if err != nil {
@@ -151,7 +156,6 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 	}
 	res := Result{Serial: serial, Detail: fmt.Sprintf("replaces key %x", d.KeyID)}
 	r.Replaced++
-	r.Approval.Before = max(r.Approval.Before, d.LastEvent+1, d.LastChange+1)
 	if d.Status == ledger.Revoked {
 		r.Revived++
 		res.Detail += "; revives the revoked device"

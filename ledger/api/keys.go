@@ -144,6 +144,7 @@ func (x *keyReporter) describeCertificate(out *wire.KeyReport, owner ledger.OrgI
 			first = max(first, s.Status)
 		}
 	}
+	out.Listed = ofCertificate.Listed && ofCertificate.Status.Status == ledger.Revoked
 	out.StartsRevoked = first == ledger.Revoked
 	out.StartsSuspended = first == ledger.Suspended
 	return nil
@@ -179,6 +180,12 @@ func (x *keyReporter) describe(out *wire.KeyReport, k *record.Key) (err error) {
 		return err
 	}
 	out.StoppedInBulk = k.Stopped() && !stoppedOnPurpose
+	if k.Stopped() {
+		out.LastRevocation, err = k.LastRevocation(x.bulkRevocations)
+		if err != nil {
+			return err
+		}
+	}
 	out.Unclaimed = k.Unclaimed
 	out.Blocklisted = k.Blocklisted
 	out.Retired = k.Retired

@@ -255,6 +255,7 @@ type TxOptions struct {
 	Purpose ledger.Purpose
 	Work    uint64 // the work limit of each operation; default: what the proposals need
 	Weight  uint64 // the declared signature weight; default: what the operations need
+	Before  uint64 // see ledger.Tx
 }
 
 // Tx returns an encoded transaction, signed by the named keys.
@@ -266,6 +267,7 @@ func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...
 		Work:    cmp.Or(o.Work, ledger.ProposalWork(bodies)),
 	}
 	tx.Weight = o.Weight
+	tx.Before = o.Before
 	binary.BigEndian.PutUint64(tx.Nonce[:], o.Nonce)
 	if o.Channel != nil {
 		tx.Channel = *o.Channel

@@ -10,6 +10,8 @@ type Advance struct {
 	// Used means that the organisation has published the certificate. For a key, it means that a publication has used
 	// the quota that the operation paid.
 	Used bool `cbor:"2,keyasint,omitempty"`
+	// Listed means that the operation which set Status has a [ledger.CRLListing].
+	Listed bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Prepaid reports whether the target's next publication needs none of the organisation's quota.

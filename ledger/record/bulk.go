@@ -90,6 +90,31 @@ func (k *Key) ApplyBulkRevocations(revocations func(target []byte) ([]BulkRevoca
 	return nil
 }
 
+// LastRevocation returns the log index of the newest entry that has revoked a stopped key or one of its certificates,
+// even if that entry changed no status. revocations is as for [Key.ApplyBulkRevocations].
+func (k *Key) LastRevocation(revocations func(target []byte) ([]BulkRevocation, error)) (uint64, error) {
+	last := k.KeptStopped
+	for _, c := range k.Certificates {
+		last = max(last, c.Cause)
+		targets := [][]byte{k.Owner[:], c.Endorser[:]}
+		if c.Batch != (ledger.BatchID{}) {
+			targets = append(targets, c.Batch[:])
+		}
+		for _, target := range targets {
+			all, err := revocations(target)
+			if err != nil {
+				return 0, err
+			}
+			for _, revocation := range all {
+				if revocation.Covers(c.LogIndex) {
+					last = max(last, revocation.LogIndex)
+				}
+			}
+		}
+	}
+	return last, nil
+}
+
 // BulkRevocationsOf returns the bulk revocations of the line key, CA key, organisation or batch whose id is target. get
 // reads one record, and returns false if there is none.
 func BulkRevocationsOf(

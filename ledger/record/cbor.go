@@ -108,6 +108,10 @@ func (w *keyWire) append(b []byte) []byte {
 		pair(14)
 		b = append(b, fastcbor.True)
 	}
+	if w.KeptStopped != 0 {
+		pair(15)
+		b = fastcbor.AppendUint(b, w.KeptStopped)
+	}
 	b[start] |= pairs
 	return b
 }

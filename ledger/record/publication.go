@@ -62,6 +62,8 @@ type Key struct {
 	// Overruled means that a quorum's bulk revocation has taken the activation's independence away.
 	// [Key.ApplyBulkRevocations] sets it, and a rekey passes it to the new key together with the activation.
 	Overruled bool
+	// KeptStopped is the log index at which the key was last revoked although it was stopped already, or 0.
+	KeptStopped uint64
 }
 
 // Unproven reports whether the key was first published without proof of possession.
@@ -164,6 +166,7 @@ type keyWire struct {
 	Foreign      string         `cbor:"12,keyasint,omitempty"`
 	Unclaimed    bool           `cbor:"13,keyasint,omitempty"`
 	Overruled    bool           `cbor:"14,keyasint,omitempty"`
+	KeptStopped  uint64         `cbor:"15,keyasint,omitempty"`
 }
 
 // statusWire is the stored status of a certificate. Cause and Since are 0 until the status first changes.
@@ -188,6 +191,7 @@ func (k *Key) Encode() []byte {
 		Foreign:      k.Foreign,
 		Unclaimed:    k.Unclaimed,
 		Overruled:    k.Overruled,
+		KeptStopped:  k.KeptStopped,
 	}
 	if k.Unproven() {
 		w.KeyID = &k.KeyID
@@ -236,6 +240,7 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 		Foreign:      w.Foreign,
 		Unclaimed:    w.Unclaimed,
 		Overruled:    w.Overruled,
+		KeptStopped:  w.KeptStopped,
 	}
 	if w.KeyID != nil {
 		k.KeyID = *w.KeyID

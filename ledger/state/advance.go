@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
@@ -28,7 +29,7 @@ func validateAdvanceStatus(val *validator, op *operation, a *ledger.AdvanceStatu
 		return nil, err
 	}
 	var repeated *outcome
-	if rec.Status != nil {
+	if rec.Status != nil && !addsListing(rec, a) {
 		_, repeated = step(rec.Status, c, ledger.ByOwner)
 	}
 	published := rec.Used
@@ -44,11 +45,44 @@ func validateAdvanceStatus(val *validator, op *operation, a *ledger.AdvanceStatu
 	case repeated != nil:
 		return repeated, nil
 	}
+	if refused, err := s.checkListing(a); refused != nil || err != nil {
+		return refused, err
+	}
 	op.Effects.Owner, op.Effects.Authority = &a.Owner, ledger.ByOwner
 	if rec.Status != nil { // The target has been paid for.
 		return nil, nil
 	}
 	return val.quota(nil, a.Owner, false)
+}
+
+// addsListing reports whether a repeated revocation puts an unpublished certificate on the CRLs. It may not weaken the
+// reason.
+func addsListing(rec record.Advance, a *ledger.AdvanceStatus) bool {
+	if a.Listing == nil || rec.Listed || rec.Used || a.Action != ledger.Revoke {
+		return false
+	}
+	return rec.Status.Reason != ledger.KeyCompromise || a.Reason == ledger.KeyCompromise
+}
+
+// checkListing refuses to list the serial number of a published certificate, because the CRL would then contradict the
+// other readers. The CA need not be registered yet.
+func (s *State) checkListing(a *ledger.AdvanceStatus) (*outcome, error) {
+	if a.Listing == nil {
+		return nil, nil
+	}
+	for _, ca := range s.registry.cas { // The result does not depend on their order.
+		if ca.Key != a.Listing.CAKey {
+			continue
+		}
+		taken, err := s.records.certIDTaken(&profile.Certificate{Issuer: ca.Name, Serial: a.Listing.Serial}, ca.KeyBits)
+		if err != nil {
+			return nil, err
+		}
+		if taken {
+			return refuse(reason.New(reason.CertIDTaken, "")), nil
+		}
+	}
+	return nil, nil
 }
 
 // usesKey reports whether an organisation has published or registered a key, or holds a device that has it. A status
@@ -78,6 +112,7 @@ func applyAdvanceStatus(f *applier, op *operation, a *ledger.AdvanceStatus) erro
 		err = l.count(a.Owner[:], e.Time)
 	}
 	rec.Status = new(statusBy(a.Action.Status(), a.Change(), e, op.at))
+	rec.Listed = a.Listing != nil
 	l.putAdvance(a.Owner, a.Scope, a.Target, rec)
 	return err
 }

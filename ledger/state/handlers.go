@@ -48,6 +48,9 @@ var handlers = map[ledger.Op]*handler{
 	ledger.OpAdvanceStatus: handle(row[*ledger.AdvanceStatus]{
 		validate: validateAdvanceStatus, apply: applyAdvanceStatus,
 	}),
+	ledger.OpKeepStopped: handle(row[*ledger.KeepStopped]{
+		validate: validateKeepStopped, apply: applyKeepStopped,
+	}),
 	ledger.OpBatch: handle(row[*ledger.Manifest]{
 		validate: validateManifest, apply: applyManifest,
 	}),

@@ -32,6 +32,11 @@ func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleS
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
+	if step.Op() == ledger.OpRekey {
+		if refused, err := s.checkReviewed(k, tx.Tx.Before); refused != nil || err != nil {
+			return refused, err
+		}
+	}
 	p, refusal := applyStep(s.registry, step, k, by, op.at, val.header.Time)
 	if refusal != nil {
 		return refuse(refusal), nil

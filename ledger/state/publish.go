@@ -71,6 +71,11 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 	if refused, err := val.unique(known, device, first, countersigned); refused != nil || err != nil {
 		return refused, err
 	}
+	if first != ledger.Revoked {
+		if refused, err := s.checkReviewed(known, tx.Tx.Before); refused != nil || err != nil {
+			return refused, err
+		}
+	}
 	if refused, err := val.checkKeyAndCertID(owner, known, p, x); refused != nil || err != nil {
 		return refused, err
 	}

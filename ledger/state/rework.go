@@ -61,9 +61,13 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key
 		val.header.Time >= b.Rework.Expires ||
 		*a.Evidence != b.Rework.Root || a.Rework.Root(pub) != b.Rework.Root:
 		return nil, refuse(reason.New(reason.ReworkNotApproved, "")), nil
-	case a.Previous >= b.Rework.Before || stoppedSince(k, b.Rework.Before):
+	case a.Previous >= b.Rework.Before:
 		return nil, refuse(reason.New(reason.LifecycleChanged, "")), nil
-	case a.CA != nil && !k.HolderID.IsZero():
+	}
+	if refused, err := s.checkReviewed(k, b.Rework.Before); refused != nil || err != nil {
+		return nil, refused, err
+	}
+	if a.CA != nil && !k.HolderID.IsZero() {
 		// The owner could otherwise copy any public key into a record that the holder holds. See record.HeldID.
 		return nil, refuse(reason.New(reason.ReworkUnproven, "")), nil
 	}
@@ -75,13 +79,6 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key
 	}
 	_, _, refused := val.lineEndorser(b.LineKey, s.registry.admins(b.Owner, signers), pub)
 	return val.signedByLine(tx, b.LineKey), refused, nil
-}
-
-// stoppedSince reports whether a key is stopped, and an entry at or after a log index has revoked one of its
-// certificates. The admins did not know of that revocation when they approved a rework, so the rework must not undo it.
-func stoppedSince(k *record.Key, index uint64) bool {
-	later := func(c record.CertificateInfo) bool { return c.Cause >= index }
-	return k.Stopped() && slices.ContainsFunc(k.Certificates, later)
 }
 
 // rekeyPossession returns how a rekey shows possession of the new key. A rework has the evidence of any batch: a

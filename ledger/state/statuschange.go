@@ -282,6 +282,9 @@ func applyStatusChange(f *applier, op *operation, c *ledger.StatusChange) (err e
 func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Effects, at uint64) {
 	if blocklists(c) {
 		k.Blocklisted = true
+		if k.Stopped() { // Its certificates keep their causes.
+			k.KeptStopped = at
+		}
 	}
 	for _, t := range targets(k, c) {
 		for _, r := range e.Runs {

@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -139,4 +140,68 @@ func TestStoppedDeviceAfterAChangeOfServiceKey(t *testing.T) {
 	x.wantAccepted(revokeLineKey(x.chain, batchLine, 0, withdrawn), quorum)
 	x.wantResult(reason.NotAuthorised, revoke, serviceTwo)
 	x.wantAccepted(revoke, next)
+}
+
+func keepStopped(x *operatorChain) []byte {
+	return ledger.EncodeBody(ledger.OpKeepStopped, ledger.KeepStopped{Target: x.keyRecord("ACME-1").ID})
+}
+
+// submitOffer submits an operation from an offer that was written when the log had a given size.
+func submitOffer(x *operatorChain, before uint64, body []byte, signers string) ledger.Verdict {
+	tx := x.c.Tx(x.now, ledgertest.TxOptions{Before: before}, [][]byte{body}, strings.Fields(signers)...)
+	return x.block(tx).Results[0].Verdicts[0]
+}
+
+func TestLaterRevocationWithdrawsApprovals(t *testing.T) {
+	for _, again := range []decision{
+		{"admins", func(x *operatorChain) { x.wantAccepted(keepStopped(x), acme) }},
+		{"quorum", func(x *operatorChain) { x.wantAccepted(keepStopped(x), quorum) }},
+		{"blocklisting", func(x *operatorChain) { x.wantAccepted(x.change("ACME-1", onKey(ledger.Revoke, 0)), acme) }},
+		{"bulk", func(x *operatorChain) { x.wantAccepted(revokeLineKey(x.chain, batchLine, 0, withdrawn), acme) }},
+	} {
+		t.Run(again.name, func(t *testing.T) {
+			x := startOperators(t, nil)
+			x.wantResult(reason.StateChanged, keepStopped(x), acme)
+			before := x.wantAccepted(x.change("ACME-1", on(x.identity, ledger.Revoke, 0)), acme) + 1
+			x.wantResult(reason.NotAuthorised, keepStopped(x), batchLine+" "+adminOne)
+			approval, rework := x.reworkOf(x.keyRecord("ACME-1"), x.reflashed("new"))
+			approval.Before = before
+			x.wantAccepted(approve(approval), acme)
+
+			again.do(x)
+			x.wantResult(reason.LifecycleChanged, encodeStep(rework), batchLine)
+			if again.name != "blocklisting" {
+				publication := ledgertest.Publish(x.c.Device("ACME-1", dns, 1))
+				expect(t, submitOffer(x, before, publication, batchLine+" "+acme), reason.LifecycleChanged)
+			}
+			rekey := x.body(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1")
+			expect(t, submitOffer(x, before, rekey, acme), reason.LifecycleChanged)
+			expect(t, submitOffer(x, x.head.Size(), rekey, acme), reason.Accepted)
+			x.wantResult(reason.StateChanged, keepStopped(x), acme)
+		})
+	}
+}
+
+func TestListingInAdvance(t *testing.T) {
+	x := startRivals(t)
+	issuer := x.cas["acme-cells"]
+	index := x.wantAccepted(issuer.PublishBy(x.c.Issue(issuer, 99, "ACME-1", dns, "device/ACME-1")), "device/ACME-1")
+	caKey := *x.effectsAt(index).Endorser
+	revoke := func(why uint64, serial ...byte) []byte {
+		a := ledger.AdvanceStatus{
+			Owner:  x.org("acme-cells"),
+			Action: ledger.Revoke,
+			Scope:  ledger.ScopeCertificate,
+			Reason: why,
+		}
+		if serial != nil {
+			a.Listing = &ledger.CRLListing{CAKey: caKey, Serial: serial}
+		}
+		return ledger.EncodeBody(ledger.OpAdvanceStatus, a)
+	}
+	x.wantResult(reason.CertIDTaken, revoke(withdrawn, 99), acme)
+	x.wantAccepted(revoke(ledger.KeyCompromise), acme)
+	x.wantResult(reason.AlreadyRevoked, revoke(withdrawn, 100), acme)
+	x.wantAccepted(revoke(ledger.KeyCompromise, 100), acme)
+	x.wantResult(reason.AlreadyRevoked, revoke(ledger.KeyCompromise, 101), acme)
 }

@@ -51,9 +51,12 @@ type KeyFacts struct {
 	Independent       bool `json:"independent,omitempty"`         // the device has an independent activation
 	SuspendedByQuorum bool `json:"suspended_by_quorum,omitempty"` // a quorum has suspended a certificate
 	StoppedInBulk     bool `json:"stopped_in_bulk,omitempty"`     // only its endorser or vendor was revoked
+	// LastRevocation is the log index at which a stopped key was last revoked, even if that changed no status.
+	LastRevocation uint64 `json:"last_revocation,omitempty"`
 
 	// These describe the certificate that KeyQuery.TBS names.
 	Published       bool `json:"published,omitempty"`
+	Listed          bool `json:"listed,omitempty"`           // it is revoked in advance, with a listing for CRLs
 	StartsRevoked   bool `json:"starts_revoked,omitempty"`   // it or its key is revoked in advance
 	StartsSuspended bool `json:"starts_suspended,omitempty"` // it or its key is suspended in advance
 }

@@ -73,18 +73,6 @@ func WarnOfSkipped(w io.Writer, keys *client.KeyReader) {
 	}
 }
 
-// WarnOfReworks names the approved reworks that could bring back a device of an organisation. A command calls it if it
-// was asked to revoke a device that is stopped already.
-func WarnOfReworks(ctx context.Context, w io.Writer, c *client.Client, owner ledger.OrgID) {
-	open, err := c.Registry().OpenReworks(ctx, owner)
-	if err != nil {
-		PrintLine(w, "quorate: could not check whether an approved rework can bring the device back: %v", err)
-	}
-	for _, id := range open {
-		PrintLine(w, "quorate: the approved rework batch %s can still bring back a device that was stopped before; if it has this device, recall the serial with that batch's file too", id)
-	}
-}
-
 // HistoryOfCertificate returns the verified history of the device that has or had the key of a DER certificate.
 func HistoryOfCertificate(ctx context.Context, c *client.Client, der []byte) (*client.VerifiedHistory, error) {
 	key, err := c.TargetOf(ctx, der)

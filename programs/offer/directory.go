@@ -63,6 +63,9 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 		return nil, reason.New(reason.WrongChannel, "the offer is for channel %x, but the trust policy is for %x",
 			f.Channel, channel)
 	}
+	if err := f.checkBefore(ctx, c); err != nil {
+		return nil, err
+	}
 	keys, devices := f.references()
 	d, err := LookUpKeys(ctx, c, keys)
 	if err != nil {
@@ -124,6 +127,8 @@ func (f *File) references() (keys, devices []ledger.Hash) {
 			target, _ := op.Follows()
 			devices = append(devices, target)
 		case *ledger.StatusChange:
+			devices = append(devices, op.Target)
+		case *ledger.KeepStopped:
 			devices = append(devices, op.Target)
 		case *ledger.CallRightChange:
 			keys = append(keys, op.Key)

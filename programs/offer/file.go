@@ -38,6 +38,7 @@ type Terms struct {
 	Expires time.Time
 	Mode    ledger.Mode
 	Signers []ledger.Hash // the ids of all keys that must sign
+	Before  uint64        // see [ledger.Tx.Before]; required if the operations can bring a device back
 }
 
 // A File is a sequence of PEM blocks with one transaction each. It has several only if the operations do not fit in
@@ -60,6 +61,7 @@ func New(t Terms, transactions ...[][]byte) (*File, error) {
 			Mode:    t.Mode,
 			Expires: ledger.MillisOf(t.Expires),
 			Work:    ledger.ProposalWork(bodies),
+			Before:  t.Before,
 		}
 		rand.Read(tx.Nonce[:])
 		data = append(data, ledger.NewOffer(tx, bodies, t.Signers).Format()...)
@@ -80,11 +82,16 @@ func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]b
 	return transactions
 }
 
-// fitting returns how many of the bodies fit in one transaction, and at least one.
+// fitting returns how many of the bodies fit in one transaction, and at least one. Revocations at the start get a
+// transaction of their own, which then needs no allowance.
 func fitting(bodies [][]byte) int {
 	const header = 3 // the CBOR length of a body
 	room, weight := ledger.MaxSubmission-ledger.MaxEnvelope-16, uint64(0)
+	urgent := ledger.IsRevocation(bodies[0])
 	for i, body := range bodies {
+		if urgent && !ledger.IsRevocation(body) {
+			return i
+		}
 		room, weight = room-len(body)-header, weight+ledger.Weight(body)
 		if i > 0 && (room < 0 || weight > ledger.MaxWeight) {
 			return i
@@ -124,11 +131,15 @@ func (f *File) add(part *ledger.Offer, effects map[string]*tally) error {
 	tx := part.Tx
 	if f.parts = append(f.parts, part); len(f.parts) == 1 {
 		f.Terms = Terms{Channel: tx.Channel, Expires: tx.Expires.Time(), Mode: tx.Mode, Signers: tx.Signers}
+		f.Before = tx.Before
 	} else if first := f.parts[0].Tx; tx.Channel != first.Channel || tx.Expires != first.Expires ||
 		!slices.Equal(tx.Signers, first.Signers) || !slices.Equal(part.Missing(), f.Missing()) {
 		return reason.New(reason.Malformed, "the transactions of the offer differ in their channel, expiry or signers")
 	} else if tx.Mode != ledger.EachAlone || first.Mode != ledger.EachAlone {
 		return reason.New(reason.Malformed, "an all-or-nothing offer must be a single transaction")
+	}
+	if tx.Before != f.Before || tx.Before == 0 && CanRevive(part.Bodies) {
+		return reason.New(reason.OfferUnsupported, "it does not name one log size at which it was written")
 	}
 	if tx.Work != ledger.ProposalWork(part.Bodies) {
 		return reason.New(reason.OfferUnsupported, "the transaction pays for contract calls")

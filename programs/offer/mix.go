@@ -134,7 +134,7 @@ func (f *File) isBatch() bool {
 func (f *File) isRecall() bool {
 	reasons := map[uint64]bool{}
 	owners := map[ledger.OrgID]bool{}
-	batches := 0
+	var batches, devices int
 	for _, op := range f.Operations {
 		var change *ledger.StatusChange
 		switch op := op.(type) {
@@ -144,6 +144,8 @@ func (f *File) isRecall() bool {
 			}
 			reasons[op.Reason] = true
 			batches++
+			continue
+		case *ledger.KeepStopped:
 			continue
 		case *ledger.AdvanceStatus:
 			owners[op.Owner] = true
@@ -158,6 +160,7 @@ func (f *File) isRecall() bool {
 			return false
 		}
 		reasons[change.Reason] = true
+		devices++
 	}
-	return len(reasons) == 1 && len(owners) <= 1 && (batches == 0 || batches == len(f.Operations))
+	return len(reasons) == 1 && len(owners) <= 1 && (batches == 0 || devices == 0)
 }

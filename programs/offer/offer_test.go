@@ -45,6 +45,9 @@ func retirement(n uint64) []byte {
 
 func newFile(t testing.TB, terms Terms, bodies ...[]byte) *File {
 	t.Helper()
+	if CanRevive(bodies) {
+		terms.Before = 1
+	}
 	f, err := New(terms, Split(bodies, terms.Mode, len(terms.Signers))...)
 	if err != nil {
 		t.Fatal(err)

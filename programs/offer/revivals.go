@@ -3,11 +3,13 @@ package offer
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // lookUpRevivals finds the publications of an offer that bring a stopped device back, because its owner's admins sign.
@@ -66,3 +68,35 @@ func (d *Directory) revival(op any) string {
 
 // Revives reports whether a publication of the offer brings a stopped device back.
 func (d *Directory) Revives() bool { return len(d.revivals) > 0 }
+
+// CanRevive reports whether encoded operations include one by which admins can bring a stopped device back.
+func CanRevive(bodies [][]byte) bool {
+	return slices.ContainsFunc(bodies, func(body []byte) bool {
+		op, _, _ := ledger.ParseBody(body)
+		return op == ledger.OpPublish || op == ledger.OpRekey
+	})
+}
+
+// checkBefore refuses an offer that names a log index of the future. Its author could otherwise keep the signed offer,
+// and use it to undo a revocation that comes after the review.
+func (f *File) checkBefore(ctx context.Context, c *client.Client) error {
+	before := f.Before
+	for _, op := range f.Operations {
+		if rework, ok := op.(*ledger.Rework); ok {
+			before = max(before, rework.Before)
+		}
+	}
+	if before == 0 {
+		return nil
+	}
+	_ = c.AwaitSize(ctx, before, time.Second) // This only gives a slow node time. The checkpoint decides.
+	_, head, err := c.Checkpoint(ctx)
+	if err != nil {
+		return err
+	}
+	if before > head.Size {
+		return reason.New(reason.OfferUnsupported,
+			"it claims to be from a log of %d entries, but the node has %d; write a new offer", before, head.Size)
+	}
+	return nil
+}

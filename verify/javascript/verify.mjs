@@ -115,7 +115,8 @@ const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) &&
 const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2614) });
 const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY, operation((v) => issued(v) && v.has(4), 9),
   operation(table({ 1: hash, 2: uint(), 3: id }, { 4: hash }), 4), operation(table({ 1: hash, 2: uint() }, { 3: hash }), 6, 7));
-const ADVANCE = operation(table({ 1: id, 2: uint(1, 2), 3: uint(1, 2), 4: hash, 5: uint() }, { 6: uint() }), 15);
+const advanced = table({ 1: id, 2: uint(1, 2), 3: uint(1, 2), 4: hash, 5: uint() }, { 6: uint(), 7: row(hash, bstr(1, 64), uint()) });
+const ADVANCE = operation((v) => advanced(v) && (!v.has(7) || v.get(3) === 1n), 15);
 const VOTE = row(uint(69, 69), table({ 1: uint(), 2: uint(1, 3), 3: hash }, { 4: many(row(hash, bstr()), 1, 16) }));
 const cutOff = table({ 1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint() });
 const CUT = row(uint(73, 73), (v) => cutOff(v) && v.get(2).length === ({ 4: 20, 7: 16 }[v.get(1)] ?? 32));

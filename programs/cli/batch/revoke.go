@@ -3,6 +3,7 @@ package batch
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -51,7 +52,7 @@ func newRevoke() *cobra.Command {
 		Long: `Recall devices, so that only the organisation's admins can bring them back. Those admins sign, or a
 quorum of the members. Name batch files, directories of them, or a station's state directory. The command then reads
 the state of each device from every node, and exits with 0 only if all are stopped. You can interrupt it and run it
-again.
+again. Each run withdraws the earlier approvals to bring its devices back.
 
 With --csv or --range, it recalls those serials. It follows a device's changes of key, and revokes every certificate
 of the current key. With --reason keyCompromise it also blocklists that key. If a board has claimed no serial, its key
@@ -238,7 +239,6 @@ func (x *recalling) recallSerials() error {
 		return err
 	}
 	defer cli.WarnOfSkipped(r.cmd.ErrOrStderr(), recall.Keys)
-	defer x.warnOfGaps(recall)
 	s.Ask("This revokes the certificates above permanently.")
 	if !x.dryRun && !s.Offering() {
 		approve := func(bodies [][]byte) error { return s.Approve(bodies, ledger.EachAlone) }
@@ -264,20 +264,6 @@ func (x *recalling) recallSerials() error {
 	return writeOffer(s, r, bodies, x.owner)
 }
 
-// warnOfGaps says what a recall by serials cannot do by itself.
-func (x *recalling) warnOfGaps(recall *batch.Recall) {
-	if recall.StoppedEarlier() {
-		if x.why != ledger.KeyCompromise {
-			cli.PrintLine(x.report.cmd.ErrOrStderr(), "quorate: the ledger records nothing for the devices that were stopped already; to keep them out of a later revival, add --reason keyCompromise")
-		}
-		cli.WarnOfReworks(x.session.Ctx, x.report.cmd.ErrOrStderr(), x.session.Client, x.owner)
-	}
-	if n := recall.UnpublishedOfCA(); n > 0 {
-		x.report.note("no CRL can list %s of your CA; if customers check only CRLs, see \"Put unpublished boards on the CRL\" in docs/guides/factory/lots.md",
-			cli.Count(n, "unpublished certificate"))
-	}
-}
-
 // recallBatches revokes the batches in bulk or plans that, and then lists the devices that are not stopped.
 func (x *recalling) recallBatches() (err error) {
 	s, r := x.session, x.report
@@ -292,19 +278,32 @@ func (x *recalling) recallBatches() (err error) {
 			planned = append(planned, id)
 		}
 	}
-	var at uint64
-	if !x.dryRun && len(planned) > 0 { // This is urgent, so it does not wait for the search.
-		at, err = x.revokeInBulk(planned)
-		if err != nil && err != signing.Offered {
+	var accepted []uint64
+	direct := !x.dryRun && !s.Offering()
+	if direct && len(planned) > 0 { // This is urgent, so it does not wait for the search.
+		accepted, err = x.revokeInBulk(planned)
+		if err != nil {
 			return err
 		}
-		if !s.Offering() {
-			planned = nil
-		}
+		planned = nil
+	}
+	first, last := uint64(math.MaxUint64), uint64(0)
+	if len(accepted) > 0 {
+		first, last = slices.Min(accepted), slices.Max(accepted)
 	}
 	r.refusalsOnly = true
-	if err := x.listMissed(at, planned); err != nil {
+	recall, err := x.listMissed(last, planned)
+	if err != nil {
 		return fmt.Errorf("checking whether the devices are stopped: %w", err)
+	}
+	if direct {
+		if err := recall.KeepStopped(s.Ctx, first, s.Keys); err != nil {
+			return fmt.Errorf("withdrawing the earlier approvals to bring the devices back: %w", err)
+		}
+	} else if !x.dryRun && len(planned) > 0 {
+		if err := x.offerInBulk(planned, recall.StoppedBefore(first)); err != signing.Offered {
+			return err
+		}
 	}
 	switch {
 	case r.refused == 0:
@@ -319,18 +318,17 @@ func (x *recalling) recallBatches() (err error) {
 	return nil
 }
 
-func (x *recalling) listMissed(at uint64, planned []ledger.BatchID) error {
+func (x *recalling) listMissed(at uint64, planned []ledger.BatchID) (*batch.Recall, error) {
 	recall, err := x.newRecall()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer cli.WarnOfSkipped(x.report.cmd.ErrOrStderr(), recall.Keys)
-	return recall.Check(x.session.Ctx, at, planned, x.report.add)
+	return recall, recall.Check(x.session.Ctx, at, planned, x.report.add)
 }
 
-// revokeInBulk revokes batches, and returns the log index of the last revocation. With --offer it returns
-// signing.Offered.
-func (x *recalling) revokeInBulk(ids []ledger.BatchID) (at uint64, _ error) {
+// prepareBulk returns the operations that revoke batches, and sets the question for the signers.
+func (x *recalling) prepareBulk(ids []ledger.BatchID) [][]byte {
 	s := x.session
 	var bodies [][]byte
 	var names []string
@@ -343,26 +341,39 @@ func (x *recalling) revokeInBulk(ids []ledger.BatchID) (at uint64, _ error) {
 		names = append(names, id.String())
 	}
 	s.Ask("This disables the %s %s. The revocations cannot be undone.", ledger.ScopeBatch, strings.Join(names, ", "))
-	if s.Offering() {
-		if _, err := s.FirstKey(); err != nil && !x.owner.IsZero() { // No signer is named, so the owner's admins sign.
-			return 0, s.WriteOffer(bodies, ledger.EachAlone, x.owner)
-		}
-		return 0, s.WriteOffer(bodies, ledger.EachAlone)
+	return bodies
+}
+
+// offerInBulk writes an offer that revokes batches, followed by further operations. It returns signing.Offered.
+func (x *recalling) offerInBulk(ids []ledger.BatchID, further [][]byte) error {
+	s := x.session
+	bodies := append(x.prepareBulk(ids), further...)
+	if _, err := s.FirstKey(); err != nil && !x.owner.IsZero() { // No signer is named, so the owner's admins sign.
+		return s.WriteOffer(bodies, ledger.EachAlone, x.owner)
 	}
+	return s.WriteOffer(bodies, ledger.EachAlone)
+}
+
+// revokeInBulk revokes batches, and returns the log indexes of the accepted revocations.
+func (x *recalling) revokeInBulk(ids []ledger.BatchID) (accepted []uint64, _ error) {
+	s := x.session
+	bodies := x.prepareBulk(ids)
 	if err := s.ApproveAll(bodies); err != nil {
-		return 0, err
+		return nil, err
 	}
 	for i, id := range ids {
 		verdicts, err := s.Transact(bodies[i:i+1], ledger.EachAlone)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		if err := x.reportBulk(id, verdicts[0]); err != nil {
-			return 0, err
+			return nil, err
 		}
-		at = max(at, verdicts[0].LogIndex)
+		if verdicts[0].Code == reason.Accepted {
+			accepted = append(accepted, verdicts[0].LogIndex)
+		}
 	}
-	return at, nil
+	return accepted, nil
 }
 
 // reportBulk prints the ledger's decision on the revocation of a batch. It fails if the recall cannot go on.

@@ -25,6 +25,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/offer"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A lot is a batch of acme-cells with the board ACME-NAME, which the test acts on, and an ordinary one.
@@ -419,18 +421,47 @@ func TestRenewalsHideNoCertificate(t *testing.T) {
 }
 
 func TestRecallAfterTheApprovalOfARework(t *testing.T) {
-	const recall = "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch"
+	const approve = "batch rework --yes $ADMINS $D/rework.batch"
 	l := newLot(t, devnettest.Start(t, 1))
 	l.submit()
-	l.want(0, recall)
+	l.want(0, "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch")
 	l.newKey("reworked")
 	l.want(0, "batch import --org acme-cells $LINE --out $D/rework.batch $D/reworked/cert.pem")
-	l.want(0, "batch rework --yes $ADMINS $D/rework.batch")
-	l.want(0, recall, "approved rework")
-	l.want(0, "cert revoke $ADMINS acme-cells/$S", "approved rework")
-	l.want(0, recall+" $D/rework.batch")
-	l.want(1, "batch submit $LINE $D/rework.batch")
-	l.want(1, "cert status acme-cells/$S", "revoked")
+	for i, again := range []string{
+		"batch revoke $ADMINS --csv $D/board.csv $D/lot.batch",
+		"batch revoke $ADMINS $D/lot.batch",
+		"cert revoke $ADMINS acme-cells/$S",
+	} {
+		file := fmt.Sprintf("$D/%d.offer", i)
+		l.want(0, approve)
+		l.want(0, again+" --offer "+file)
+		l.want(0, "sign --submit "+file)
+		l.want(1, "batch submit $LINE $D/rework.batch", "lifecycle-changed")
+		l.want(0, approve)
+		l.want(0, again)
+		l.want(1, "batch submit $LINE $D/rework.batch", "lifecycle-changed")
+	}
+	l.want(0, approve)
+	l.want(0, "batch submit $LINE $D/rework.batch")
+}
+
+func TestOfferFromTheFuture(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	terms := offer.Terms{
+		Channel: testkit.Must(n.Client.Channel(t.Context())),
+		Expires: time.Now().Add(time.Hour),
+		Signers: []ledger.Hash{n.AdminKeys(t, "acme-cells")[0].KeyID()},
+	}
+	rekey := ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{Certificate: []byte{1}, Alg: -8, Proof: make([]byte, 64)})
+	_, err := offer.New(terms, [][]byte{rekey})
+	if code, _ := reason.CodeOf(err); code != reason.OfferUnsupported {
+		t.Errorf("an offer without a log size: %v", err)
+	}
+	rework := ledger.EncodeBody(ledger.OpRework, ledger.Rework{Before: 1 << 20})
+	_, err = offer.LookUp(t.Context(), n.Client, testkit.Must(offer.New(terms, [][]byte{rework})))
+	if code, _ := reason.CodeOf(err); code != reason.OfferUnsupported {
+		t.Errorf("an offer with a log size of the future: %v", err)
+	}
 }
 
 func TestRecallForCompromiseFailsUnlessItBlocklists(t *testing.T) {
@@ -445,6 +476,5 @@ func TestRecalledLotStandsOutInARevival(t *testing.T) {
 	l := newLot(t, devnettest.Start(t, 1))
 	l.submit()
 	l.want(0, "batch revoke $ADMINS $D/lot.batch")
-	l.want(0, "batch revoke $ADMINS --csv $D/board.csv $D/lot.batch", "records nothing")
 	l.want(0, "cert submit --yes $LINE $COUNTERSIGNERS "+l.certify(), "was recalled")
 }

@@ -17,8 +17,8 @@ import (
 const advanceHelp = `
 
 If a certificate is not published and the signers are admins, the command records the status in advance. That binds
-only their organisation: if it publishes the certificate later, the certificate starts with that status. Each record
-uses one publication of the quota.`
+only their organisation: if it publishes the certificate later, the certificate starts with that status. If one of its
+CAs has issued the certificate, that CA's CRLs list it at once. Each record uses one publication of the quota.`
 
 // isUnknown reports whether an error of findPublished says that the certificate is not published.
 func isUnknown(err error) bool {
@@ -39,7 +39,7 @@ func (x *changing) advanceOwner(unpublished bool) (ledger.OrgID, bool) {
 
 // advanceBodies returns the operation that gives an unpublished certificate its status in advance. If the change
 // covers the whole key, the operation for that key follows.
-func (x *changing) advanceBodies(owner ledger.OrgID, it client.Item) ([][]byte, error) {
+func (x *changing) advanceBodies(ctx context.Context, owner ledger.OrgID, it client.Item) ([][]byte, error) {
 	cert, err := profile.Read(it.DER)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", it.Name, err)
@@ -48,12 +48,39 @@ func (x *changing) advanceBodies(owner ledger.OrgID, it client.Item) ([][]byte, 
 		Owner: owner, Action: x.change.Action, Scope: ledger.ScopeCertificate, Target: cert.TBSHash,
 		Reason: x.change.Reason,
 	}
+	a.Listing, err = x.listing(ctx, owner, cert)
+	if err != nil {
+		return nil, err
+	}
 	bodies := [][]byte{ledger.EncodeBody(ledger.OpAdvanceStatus, a)}
 	if x.change.Scope == ledger.ScopeKey || describe.Blocklists(&x.change) {
 		a.Scope, a.Target = ledger.ScopeKey, ledger.Sum(cert.SPKI)
+		a.Listing = nil
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpAdvanceStatus, a))
 	}
 	return bodies, nil
+}
+
+// listing returns how a CRL names a certificate, or nil if none of the organisation's registered CAs has issued it.
+func (x *changing) listing(
+	ctx context.Context, owner ledger.OrgID, cert *profile.Certificate,
+) (*ledger.CRLListing, error) {
+	if x.cas == nil {
+		all, err := x.c.Registry().Authorities(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("listing the CAs: %w", err)
+		}
+		x.cas = append([]client.Authority{}, all...)
+	}
+	for _, ca := range x.cas {
+		if ca.Owner != owner {
+			continue
+		}
+		if listing := ledger.CRLListingOf(cert, ca.SPKI); listing != nil {
+			return listing, nil
+		}
+	}
+	return nil, nil
 }
 
 // inAdvance records the status of unpublished certificates in advance, and prints a result for each.
@@ -61,7 +88,7 @@ func (x *changing) inAdvance(ctx context.Context, t *cli.Tally, owner ledger.Org
 	for part := range slices.Chunk(items, ledger.MaxOperations/2) {
 		var bodies [][]byte
 		for _, it := range part {
-			some, err := x.advanceBodies(owner, it)
+			some, err := x.advanceBodies(ctx, owner, it)
 			if err != nil {
 				return err
 			}

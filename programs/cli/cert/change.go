@@ -100,9 +100,6 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 	if err := x.resolveDevices(cmd.Context(), names, cmd.ErrOrStderr()); err != nil {
 		return err
 	}
-	for owner := range x.stoppedOf { // The search is slow, so it waits until the revocations are done.
-		defer cli.WarnOfReworks(cmd.Context(), cmd.ErrOrStderr(), x.c, owner)
-	}
 	if x.change.Action == ledger.Revoke {
 		x.s.Ask("This revokes the certificates above permanently.")
 	}

@@ -37,9 +37,9 @@ type changing struct {
 	deviceScope ledger.Scope              // replaces change.Scope for those arguments
 
 	states     *client.KeyReader
-	stoppedOf  map[ledger.OrgID]bool // the owners of the named devices that were stopped before the command
-	unfinished map[string]error      // by name, why a named device is not stopped after its revocation
-	shortfall  string                // caches the message about missing admin signatures
+	cas        []client.Authority // read for the first unpublished certificate
+	unfinished map[string]error   // by name, why a named device is not stopped after its revocation
+	shortfall  string             // caches the message about missing admin signatures
 }
 
 // changeOf returns the status change for a certificate that was published as p.
@@ -121,7 +121,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 	if published.Profile == ledger.OperatorProfile {
 		return nil
 	}
-	notes := x.checkStopped(ctx, []changedIdentity{{name, change.Target, done[0]}})
+	notes := x.checkStopped(ctx, []changedIdentity{{name, change.Target, done[0], change.SPKI != nil}})
 	if note := notes[change.Target]; note != "" {
 		cli.PrintLine(x.out, "device     %s", note)
 	}
@@ -130,9 +130,10 @@ func (x *changing) one(ctx context.Context, name string) error {
 
 // A changedIdentity is the result of the change of a device's identity certificate.
 type changedIdentity struct {
-	name string
-	key  ledger.Hash // the id of its key's record
-	done client.Changed
+	name   string
+	key    ledger.Hash // the id of its key's record
+	done   client.Changed
+	bySelf bool // the certificate's own key has signed
 }
 
 // checkStopped reads the state of the devices whose certificates the command has revoked. It returns a phrase that
@@ -152,6 +153,7 @@ func (x *changing) checkStopped(ctx context.Context, changed []changedIdentity) 
 	}
 	states, err := x.states.Read(ctx, queries, at)
 	notes := map[ledger.Hash]string{}
+	var earlier []changedIdentity // the devices that were stopped before the command
 	for i, c := range changed {
 		switch {
 		case err != nil:
@@ -163,13 +165,41 @@ func (x *changing) checkStopped(ctx context.Context, changed []changedIdentity) 
 				notes[c.key] = describe.Independent
 			}
 			delete(x.unfinished, c.name) // Its certificates may have been in two transactions.
+			if c.done.Code == reason.AlreadyRevoked && !c.bySelf && needsKeeping(&states[i]) {
+				earlier = append(earlier, c)
+			}
 			continue
 		}
 		if x.devices[c.name] != nil {
 			x.unfinished[c.name] = fmt.Errorf("%s %s; run the command again", c.name, notes[c.key])
 		}
 	}
+	x.keepStopped(ctx, earlier)
 	return notes
+}
+
+// needsKeeping reports whether an earlier approval could bring back the device of a key that is stopped already.
+func needsKeeping(s *client.KeyState) bool { return !s.Rekeyed && s.KeepStopped() != nil }
+
+// keepStopped withdraws the earlier approvals to bring stopped devices back, and updates x.unfinished. The signers have
+// already agreed to revoke those devices.
+func (x *changing) keepStopped(ctx context.Context, devices []changedIdentity) {
+	if len(devices) == 0 {
+		return
+	}
+	var bodies [][]byte
+	for _, d := range devices {
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpKeepStopped, ledger.KeepStopped{Target: d.key}))
+	}
+	const problem = "an earlier approval can still bring %s back: %w"
+	result, err := x.c.Operate(ctx, bodies, ledger.EachAlone, time.Now(), x.keys...)
+	for i, d := range devices {
+		if err != nil {
+			x.unfinished[d.name] = fmt.Errorf(problem, d.name, err)
+		} else if code := result.Verdicts[i].Code; code != reason.Accepted {
+			x.unfinished[d.name] = fmt.Errorf(problem, d.name, reason.New(code, ""))
+		}
+	}
 }
 
 // onlyCertificate returns the certificate of an argument that has exactly one.
@@ -269,7 +299,8 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 	var identities []changedIdentity
 	for i, it := range items {
 		if f := places[at[i]].Found; f != nil && f.Profile != ledger.OperatorProfile {
-			identities = append(identities, changedIdentity{it.Name, keys[f.LogIndex], done[f.LogIndex]})
+			bySelf := changes[0].SPKI != nil // Such a change is the only one.
+			identities = append(identities, changedIdentity{it.Name, keys[f.LogIndex], done[f.LogIndex], bySelf})
 		}
 	}
 	notes := x.checkStopped(ctx, identities)

@@ -21,52 +21,69 @@ func (x *changing) offer(cmd *cobra.Command, names []string) error {
 		return err
 	}
 	var bodies [][]byte
+	var revoked []client.KeyQuery
 	var parties []ledger.OrgID
 	for it, err := range items {
 		if err != nil {
 			return err
 		}
-		change, party, err := x.offered(cmd.Context(), it)
+		change, party, identity, err := x.offered(cmd.Context(), it)
 		all := [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
 		if owner, ok := x.advanceOwner(isUnknown(err)); ok {
 			party = owner
-			all, err = x.advanceBodies(owner, it)
+			all, err = x.advanceBodies(cmd.Context(), owner, it)
+		} else if identity && change.Action == ledger.Revoke && change.SPKI == nil {
+			revoked = append(revoked, client.KeyQuery{Key: change.Target})
 		}
 		if err != nil {
 			return err
 		}
-		// An offer has one effect, and a key's status in advance covers its certificate.
-		if bodies = append(bodies, all[len(all)-1]); !slices.Contains(parties, party) {
+		if x.change.Action != ledger.Revoke {
+			// Only a recall may mix effects, and a key's status covers its certificate.
+			all = all[len(all)-1:]
+		}
+		bodies = append(bodies, all...)
+		if !slices.Contains(parties, party) {
 			parties = append(parties, party)
+		}
+	}
+	states, err := x.states.Read(cmd.Context(), revoked, 0)
+	if err != nil {
+		return err
+	}
+	for i := range states {
+		if needsKeeping(&states[i]) {
+			bodies = append(bodies, states[i].KeepStopped())
 		}
 	}
 	return x.s.WriteOffer(bodies, ledger.EachAlone, parties...)
 }
 
-// offered returns the status change of one certificate, and the organisation whose admins must sign it.
+// offered returns the status change of one certificate, and the organisation whose admins must sign it. identity
+// says that the change concerns a device's identity, and not an activation or an operator certificate.
 func (x *changing) offered(
 	ctx context.Context, it client.Item,
-) (change ledger.StatusChange, party ledger.OrgID, err error) {
+) (change ledger.StatusChange, party ledger.OrgID, identity bool, err error) {
 	found, err := findPublished(ctx, x.c, it.Name, it.DER)
 	if err != nil {
-		return change, party, err
+		return change, party, false, err
 	}
 	if found.Effects.Owner != nil {
 		party = *found.Effects.Owner
 	}
 	c, err := x.changeOf(it, found.Published)
 	if err != nil || c.Scope != ledger.ScopeCustody {
-		return c.StatusChange, party, err
+		return c.StatusChange, party, found.Profile != ledger.OperatorProfile, err
 	}
 	if err := x.targetActivation(ctx, &c, it.DER); err != nil {
-		return change, party, err
+		return change, party, false, err
 	}
 	history, err := cli.HistoryOfKey(ctx, x.c, c.Target, 0)
 	if err != nil {
-		return change, party, err
+		return change, party, false, err
 	}
 	party, err = input.OrgID(history.Holder)
-	return c.StatusChange, party, err
+	return c.StatusChange, party, false, err
 }
 
 // offerPublications writes the publications that p would submit to the --offer file. The admins of the line key's owner

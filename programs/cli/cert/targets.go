@@ -3,7 +3,6 @@ package cert
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"iter"
@@ -21,7 +20,6 @@ import (
 func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.Writer) error {
 	names := &cli.Resolver{Client: x.c}
 	x.devices = map[string][]client.Item{}
-	x.stoppedOf = map[ledger.OrgID]bool{}
 	for _, arg := range args {
 		if x.devices[arg] != nil || !cli.IsDeviceName(ctx, arg) {
 			continue
@@ -33,14 +31,6 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 		if history.Foreign() {
 			x.foreign = append(x.foreign, history)
 			continue
-		}
-		current := history.Certificates[cli.CurrentCertificate(history, time.Now())]
-		if current.Status == ledger.Revoked && x.change.Action == ledger.Revoke {
-			id, err := hex.DecodeString(history.Owner)
-			if err != nil {
-				return err
-			}
-			x.stoppedOf[ledger.OrgID(id)] = true
 		}
 		for _, i := range chooseCertificates(history, x.deviceScope, time.Now()) {
 			x.devices[arg] = append(x.devices[arg], client.Item{Name: arg, DER: cli.CertificateAt(history, i)})

@@ -43,8 +43,9 @@ func newCRL() *cobra.Command {
 that are revoked or suspended. Run the command from a timer, well within --valid. With --state it reads only the log
 entries that are new since the last run.
 
-The CRL covers all of the CA's published certificates. With --base-url, --out is a directory, and the command
-writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.
+The CRL covers all of the CA's published certificates, and those that are revoked or suspended in advance. With
+--base-url, --out is a directory, and the command writes one DER file for each shard, 0.crl and so on, each
+limited to the certificates that name its URL.
 
 Certificates that an operator's service has imported are not on the ledger, so this CRL lacks their revocations. The
 command therefore refuses the CA of an operator, unless you give --force. The service has its own complete CRL.`,

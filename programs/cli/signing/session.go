@@ -355,6 +355,13 @@ func (s *Session) write(terms offer.Terms, transactions [][][]byte) error {
 
 // SaveOffer writes the --offer file with the signatures of the session's keys, and prints no result.
 func (s *Session) SaveOffer(terms offer.Terms, transactions [][][]byte) error {
+	if slices.ContainsFunc(transactions, offer.CanRevive) {
+		_, head, err := s.Client.Checkpoint(s.Ctx)
+		if err != nil {
+			return err
+		}
+		terms.Before = head.Size
+	}
 	f, err := offer.New(terms, transactions...)
 	if err != nil {
 		return input.Usage(err)

@@ -106,7 +106,8 @@ PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 40960), 3: HASH, 
 CHANGE = either(body(lambda v: table({1: uint(1, 3), 2: uint(1, 6), 3: HASH, 5: uint()}, {
     4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2614)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
     body(table({1: HASH, 2: uint(), 3: ID}, {4: HASH}), 4), body(table({1: HASH, 2: uint()}, {3: HASH}), 6, 7))
-ADVANCE = body(table({1: ID, 2: uint(1, 2), 3: uint(1, 2), 4: HASH, 5: uint()}, {6: uint()}), 15)
+ADVANCE = body(lambda v: table({1: ID, 2: uint(1, 2), 3: uint(1, 2), 4: HASH, 5: uint()}, {6: uint(), 7: row(HASH, bstr(1, 64), uint())})(v)
+    and (7 not in v or v[3] == 1), 15)
 VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()), 1, 16)}), 69)
 CUT = body(lambda v: table({1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == {4: 20, 7: 16}.get(v[1], 32), 73)
 RECEIPT = table({1: uint(1, 1), 2: bstr(), 3: bstr()}, {4: many(bstr(), 1)})
