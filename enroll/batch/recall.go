@@ -146,6 +146,14 @@ func (r *Recall) Check(ctx context.Context, at uint64, planned []ledger.BatchID,
 	})
 }
 
+// AssumeRevoked says that the caller has verified the revocation of every board's certificate, so that the nodes need
+// not prove each of them. They must still prove whatever they disagree about.
+func (r *Recall) AssumeRevoked() {
+	for i := range r.boards {
+		r.boards[i].query.Revoked = true
+	}
+}
+
 // StoppedBefore returns a [ledger.KeepStopped] for each board that [Recall.Check] has found stopped, and that no entry
 // has revoked since a log index.
 func (r *Recall) StoppedBefore(index uint64) [][]byte {

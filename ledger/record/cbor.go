@@ -162,3 +162,26 @@ func (p *Publication) DecodeCanonical(data []byte) bool {
 	p.Batch = r.Bytes()
 	return r.Done()
 }
+
+// decodeUsual is the fast path for the usual record, which has one certificate and nothing else. It
+// reports whether data is the canonical encoding of such a record.
+func (w *keyWire) decodeUsual(data []byte) bool {
+	r := fastcbor.Reader{Rest: data}
+	r.Expect(fastcbor.Map | 1)
+	r.Expect(3)
+	r.Expect(fastcbor.Array | 1)
+	r.Expect(fastcbor.Array | 6)
+	s := statusWire{LogIndex: r.Uint()}
+	status := r.Uint()
+	s.Status = ledger.Status(status)
+	s.Cause = r.Uint()
+	s.Since = ledger.Millis(r.Uint())
+	s.Reason = r.Uint()
+	authority := r.Uint()
+	s.Authority = ledger.Authority(authority)
+	if !r.Done() || status != uint64(s.Status) || authority != uint64(s.Authority) {
+		return false
+	}
+	*w = keyWire{Certificates: []statusWire{s}}
+	return true
+}

@@ -68,3 +68,18 @@ func TestFastDecodingMatchesCodec(t *testing.T) {
 		t.Errorf("%d were accepted and %d refused", accepted[true], accepted[false])
 	}
 }
+
+func TestUsualKeyDecodesLikeAnyOther(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for range 3000 {
+		raw := ledger.Encode(keyWire{Certificates: []statusWire{*random[statusWire](r)}})
+		var w keyWire
+		if !w.decodeUsual(raw) || !bytes.Equal(ledger.Encode(w), raw) {
+			t.Fatalf("%x is decoded as %+v", raw, w)
+		}
+		raw[r.IntN(len(raw))] ^= 1 << r.IntN(8)
+		if w.decodeUsual(raw) && !bytes.Equal(ledger.Encode(w), raw) {
+			t.Fatalf("the altered %x is decoded as %+v", raw, w)
+		}
+	}
+}

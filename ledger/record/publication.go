@@ -221,9 +221,15 @@ func ReadPublication(get Getter, index uint64) (*Publication, error) {
 // [ReadKeyOf] to find the record of a certificate. Call [Key.ApplyBulkRevocations] on the result before reading a
 // status.
 func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
-	var w keyWire
-	if found, err := get.Into(KindKey, key[:], &w); err != nil || !found {
+	raw, err := get(KindKey, key[:])
+	if err != nil || raw == nil {
 		return nil, err
+	}
+	var w keyWire
+	if !w.decodeUsual(raw) {
+		if err := ledger.Decode(raw, &w); err != nil {
+			return nil, fmt.Errorf("%w: key %x: %w", ErrBadRecord, key, err)
+		}
 	}
 	k := &Key{
 		ID:           key,

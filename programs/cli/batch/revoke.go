@@ -39,9 +39,11 @@ type recalling struct {
 
 // A lot is a batch that the command line names.
 type lot struct {
-	id     ledger.BatchID
-	path   string // empty if the command line has only the id
-	pinned pinning
+	id      ledger.BatchID
+	path    string // empty if the command line has only the id
+	pinned  pinning
+	items   int  // in the file
+	revoked bool // the ledger has just revoked as many certificates as the file has
 }
 
 func newRevoke() *cobra.Command {
@@ -167,7 +169,8 @@ func (x *recalling) addFile(path string) error {
 		}
 		introduce(x.report.cmd, f)
 		x.organisation = f.Organisation()
-		x.lots = append(x.lots, lot{id: f.ID(), path: path, pinned: pinning{fmt.Sprintf("%x", f.Digest())}})
+		pinned := pinning{fmt.Sprintf("%x", f.Digest())}
+		x.lots = append(x.lots, lot{id: f.ID(), path: path, pinned: pinned, items: f.Len()})
 		return nil
 	})
 }
@@ -324,6 +327,9 @@ func (x *recalling) listMissed(at uint64, planned []ledger.BatchID) (*batch.Reca
 		return nil, err
 	}
 	defer cli.WarnOfSkipped(x.report.cmd.ErrOrStderr(), recall.Keys)
+	if len(x.stations) == 0 && !slices.ContainsFunc(x.lots, func(l lot) bool { return !l.revoked }) {
+		recall.AssumeRevoked()
+	}
 	return recall, recall.Check(x.session.Ctx, at, planned, x.report.add)
 }
 
@@ -396,6 +402,11 @@ func (x *recalling) reportBulk(id ledger.BatchID, v ledger.Verdict) error {
 	}
 	for _, effect := range e.BulkRevocations {
 		r.summary.BulkRevocations = append(r.summary.BulkRevocations, effect)
+		for i, l := range x.lots {
+			if l.id == id && uint64(l.items) == effect.Entries {
+				x.lots[i].revoked = true
+			}
+		}
 		cli.PrintLine(r.out, "revoked  %s of batch %s (recorded at log index %d)",
 			cli.Count(int(effect.Entries), "certificate"), id, v.LogIndex)
 	}
