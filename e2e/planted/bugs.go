@@ -4,6 +4,7 @@ import "slices"
 
 // bugs lists every planted bug. The packages that order, sign and store the log have most of them.
 var bugs = slices.Concat(
-	commitBugs, cosignBugs, orderBugs, nodeBugs, durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
+	commitBugs, cosignBugs, orderBugs, queueBugs, nodeBugs,
+	durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
 	cardBugs, gatewayBugs, loginBugs, silenceBugs,
 )

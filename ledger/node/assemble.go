@@ -7,16 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Assemble implements order.App. It blocks while a proposal would be pointless: the
 // previous block is not yet executed, too many blocks are not yet final, or this node's clock was set back so that the
 // block would be rejected.
-func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs order.Source) ([]byte, order.Ref, error) {
 	for {
 		block, ref, err := a.propose(ctx, a.log, prev, view, txs)
 		if !errors.Is(err, errNotNow) {
@@ -40,7 +42,7 @@ type draft struct {
 // propose assembles a block, or returns errNotNow if the caller must wait. The loop only decides whether this member
 // may propose. The calling goroutine checks the transactions.
 func (a app) propose(ctx context.Context, log uint64, prev order.Ref, view uint64,
-	txs [][]byte) ([]byte, order.Ref, error) {
+	txs order.Source) ([]byte, order.Ref, error) {
 	d, err := a.driver.draft(ctx, log, prev, view)
 	if err != nil {
 		return nil, order.Ref{}, err
@@ -50,7 +52,7 @@ func (a app) propose(ctx context.Context, log uint64, prev order.Ref, view uint6
 }
 
 // assemble builds and signs a block from the transactions that are still valid.
-func (a app) assemble(ctx context.Context, d draft, txs [][]byte) ([]byte, order.Ref, error) {
+func (a app) assemble(ctx context.Context, d draft, txs order.Source) ([]byte, order.Ref, error) {
 	head := d.headState(context.Background())
 	members, err := head.Members()
 	if err != nil {
@@ -96,32 +98,54 @@ func (a app) signHeader(ctx context.Context, h *ledger.Header, key crypto.Signer
 	return h.Sign(key)
 }
 
-// stillValid returns the queued transactions that would get a log entry after head, and answers the clients of the
-// others. It returns order.ErrNothing if none is left.
-func (a app) stillValid(head *state.State, txs [][]byte, now ledger.Millis) (in []*ledger.Parsed, err error) {
-	seen := map[ledger.Hash]bool{}
-	for _, raw := range txs {
-		tx, err := a.parsed.submission(raw)
+// stillValid takes a block of transactions that would get a log entry after head, and answers the clients of those that
+// the queue discards. It returns order.ErrNothing if none is left.
+func (a app) stillValid(head *state.State, txs order.Source, now ledger.Millis) ([]*ledger.Parsed, error) {
+	valid := map[ledger.Hash]*ledger.Parsed{}
+	items, err := txs(func(it order.Item) (order.Sender, error) {
+		tx, err := a.checkQueued(head, it, now)
 		if err != nil {
-			a.cfg.Log.Error("dropping a queued transaction that does not parse", "err", err)
-			continue
+			return order.Sender{}, err
 		}
-		if seen[tx.ID] {
-			continue
+		valid[it.ID] = tx
+		return senderOf(head, tx, now, a.facts.forState())
+	})
+	if err != nil {
+		return nil, err
+	}
+	var in []*ledger.Parsed
+	seen := map[ledger.Hash]bool{} // A member may send a transaction again while its block is being filled.
+	for _, it := range items {
+		tx := valid[it.ID]
+		if !seen[tx.ID] {
+			seen[tx.ID] = true
+			in = append(in, tx)
 		}
-		refusal, err := state.CheckTransaction(head, tx, now, a.facts.forState())
-		if err != nil {
-			return nil, err
-		}
-		if refusal != nil {
-			a.waiters.dropped(tx.ID, refusal)
-			continue
-		}
-		seen[tx.ID] = true // only after the check, so that a copy with a bad signature cannot exclude the real one
-		in = append(in, tx)
 	}
 	if len(in) == 0 {
 		return nil, order.ErrNothing
 	}
 	return in, nil
+}
+
+// checkQueued parses and checks a transaction for the block after head. Its errors are those of an order.Check.
+func (a app) checkQueued(head *state.State, it order.Item, now ledger.Millis) (*ledger.Parsed, error) {
+	if it.Expires != 0 && it.Expires <= now {
+		a.waiters.dropped(it.ID, reason.New(reason.Expired, "at %s", it.Expires.Time().UTC().Format(time.RFC3339Nano)))
+		return nil, order.ErrExpired
+	}
+	tx, err := a.parsed.submission(it.Raw)
+	if err != nil {
+		a.cfg.Log.Error("dropping a queued transaction that does not parse", "err", err)
+		return nil, order.ErrInvalid
+	}
+	refusal, err := state.CheckTransaction(head, tx, now, a.facts.forState())
+	if err != nil {
+		return nil, err
+	}
+	if refusal != nil {
+		a.waiters.dropped(tx.ID, refusal)
+		return nil, order.ErrInvalid
+	}
+	return tx, nil
 }

@@ -100,7 +100,8 @@ type Config struct {
 	orders func(order.App) order.App                // lets tests alter how the leader builds blocks
 	facts  func(state.Facts) state.Facts            // lets tests watch or break the validation of transactions
 
-	intBits int // lets tests pretend to be a 32-bit build
+	intBits         int  // lets tests pretend to be a 32-bit build
+	distrustsItself bool // lets tests make statuses stale with a sole member and a manual clock
 }
 
 // dialFunc connects to a member's orderer.

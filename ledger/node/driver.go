@@ -352,8 +352,8 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 		return err
 	}
 	d.machine = machine
-	machine.LetStale(d.review.Stale) // Catching up must not make statuses fresh.
-	d.exchange.setWant(nil)          // a new machine has not asked to seal anything
+	machine.LetStale(d.letsStale()) // Catching up must not make statuses fresh.
+	d.exchange.setWant(nil)         // a new machine has not asked to seal anything
 	d.storeCosignTimes()
 	if err := d.refreshMembership(); err != nil {
 		return err

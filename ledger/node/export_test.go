@@ -32,7 +32,7 @@ func (m *Member) Propose(ctx context.Context, txs ...[]byte) error {
 
 // ProposeAfter assembles a block on top of prev.
 func (m *Member) ProposeAfter(ctx context.Context, prev order.Ref, view uint64, txs ...[]byte) error {
-	_, _, err := m.app.propose(ctx, 0, prev, view, txs)
+	_, _, err := m.app.propose(ctx, 0, prev, view, ordertest.Source(txs...))
 	return err
 }
 
@@ -292,12 +292,13 @@ type fixedBlock struct {
 }
 
 func (f fixedBlock) Assemble(
-	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
 ) ([]byte, order.Ref, error) {
-	if slices.Equal(txs[0], f.trigger) {
-		txs = f.txs
+	block := ordertest.Take(txs)
+	if len(block) > 0 && slices.Equal(block[0], f.trigger) {
+		block = f.txs
 	}
-	return f.App.Assemble(ctx, prev, view, txs)
+	return f.App.Assemble(ctx, prev, view, ordertest.Source(block...))
 }
 
 // EditRecords closes a node, and changes its records of one kind on disk, without a block.
@@ -379,7 +380,9 @@ type backdater struct {
 	on func() bool
 }
 
-func (b backdater) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (b backdater) Assemble(
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
+) ([]byte, order.Ref, error) {
 	if b.on() {
 		cfg := *b.cfg
 		cfg.Now = func() time.Time { return time.Unix(0, 0) }
@@ -387,3 +390,6 @@ func (b backdater) Assemble(ctx context.Context, prev order.Ref, view uint64, tx
 	}
 	return b.app.Assemble(ctx, prev, view, txs)
 }
+
+// DistrustItself makes a sole member let statuses go stale, as one of several would.
+func DistrustItself(cfg *Config) { cfg.distrustsItself = true }

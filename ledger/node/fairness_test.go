@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -55,6 +56,32 @@ func TestJunkDelaysNobodyElse(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestExpiredTransactionsUseNoTurn queues a key's valid transaction behind its revocations, which then expire. Another
+// vendor keeps the leader busy. The valid transaction must be in the very next block.
+func TestExpiredTransactionsUseNoTurn(t *testing.T) {
+	c, mem, clock := ledgertest.Bootstrap(18, 1), vfs.NewMem(), &ledgertest.Clock{}
+	mustInit(t, c, mem)
+	cfg, release, paused := nodetest.Config(c, mem, clock), make(chan struct{}), new(atomic.Bool)
+	paused.Store(true)
+	cfg.WithOrders(func(app order.App) order.App { return gatedLeader{app, paused, release} })
+	n := testkit.Must(node.Open(t.Context(), cfg))
+	defer n.Close()
+	nothing := [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey})}
+	for nonce := range uint64(50) {
+		large := ledgertest.TxOptions{Nonce: nonce, Weight: ledger.MaxWeight}
+		testkit.Must(n.Hold(t.Context(), c.Tx(clock.Now(), large, nothing, "other-cells/line")))
+		large.Expires, large.Weight = clock.Now().Add(time.Minute), ledger.MaxWeight/2
+		testkit.Must(n.Hold(t.Context(), c.Tx(clock.Now(), large, nothing, "acme-cells/line")))
+	}
+	valid := c.Tx(clock.Now(), ledgertest.TxOptions{}, [][]byte{{0}}, "acme-cells/line")
+	testkit.Must(n.Hold(t.Context(), valid))
+	clock.Advance(2 * time.Minute)
+	close(release)
+	if res, err := n.Submit(t.Context(), valid); err != nil || res.Height != 1 {
+		t.Errorf("the valid transaction is in block %d: %v", res.Height, err)
 	}
 }
 

@@ -27,7 +27,9 @@ type forger struct {
 	done chan struct{}
 }
 
-func (f *forger) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (f *forger) Assemble(
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
+) ([]byte, order.Ref, error) {
 	raw, ref, err := f.App.Assemble(ctx, prev, view, txs)
 	if err != nil || !f.once.CompareAndSwap(true, false) {
 		return raw, ref, err

@@ -96,11 +96,10 @@ func (d *driver) loopHealth() (h wire.Health) {
 	if why := d.machine.Divergence(); why != nil {
 		h.Diverged = why.Error()
 	}
-	if h.Waiting.Transactions = d.review.Held; d.review.Held > 0 {
-		h.Waiting.Longest = d.review.Waits[0].For.Seconds()
-	}
-	if d.review.Stale {
-		h.Error = fmt.Sprintf("no transaction of one account has become final for %.0f s, so this member lets statuses go stale; transaction %x is waiting", h.Waiting.Longest, d.review.Overdue.ID)
+	waiting, tooLong := d.waitingHealth()
+	h.Waiting = waiting
+	if tooLong != "" {
+		h.Error = tooLong
 	}
 	if ahead := d.logTimeAhead(); ahead > 0 {
 		h.Error = fmt.Sprintf("the log is %s ahead of this node's clock; no new blocks until then", ahead)

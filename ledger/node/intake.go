@@ -31,8 +31,9 @@ type intake struct {
 	ordering *ordering
 	driver   *driver
 
-	turns   *share.Turns
-	limiter *limiter
+	turns      *share.Turns
+	limiter    *limiter
+	shortLived *limiter // of the revocations that limiter has refused and that expire within shortLife
 }
 
 // errOrdered means that a block already has a transaction with the same id, and that the node cannot verify this copy
@@ -140,6 +141,9 @@ func (in *intake) accept(ctx context.Context, tx *ledger.Parsed, raw []byte, fro
 		if statement = ledger.CrashStatementOf(tx); statement != nil && statement.Height > head.Channel().Height {
 			return refusalOr(head.CheckStatementSignatures(tx, in.facts.forState()))
 		}
+		if statement == nil { // A statement that the ledger awaits never expires.
+			it.Expires = tx.Tx.Expires
+		}
 		statement = nil
 		if head, err = in.authenticate(ctx, t, tx); err != nil {
 			return err
@@ -157,7 +161,7 @@ func (in *intake) accept(ctx context.Context, tx *ledger.Parsed, raw []byte, fro
 			return err
 		}
 		in.facts.warm(tx)
-		it.Sender, err = senderOf(in.cfg, head, tx, in.facts)
+		it.Sender, err = senderOf(head, tx, in.cfg.blockTime(head), in.facts)
 		return err
 	})
 	if err != nil || statement == nil {
@@ -213,6 +217,9 @@ func (in *intake) checkLimits(head *state.State, tx *ledger.Parsed) error {
 		} else if !revokes {
 			return reason.New(reason.RateLimited, "key %x", id)
 		}
+		if tx.Tx.Expires.Time().Sub(now.Time()) < shortLife && !in.shortLived.take(id, tx.ID, in.cfg.Now()) {
+			return reason.New(reason.RateLimited, "key %x has sent too many revocations that expire within %s; sign one with a later expiry", id, shortLife)
+		}
 		break
 	}
 	return refusalOr(state.CheckAllowance(head, tx, now, in.facts.forState()))
@@ -226,8 +233,8 @@ func checkCertificates(tx *ledger.Parsed) error {
 
 // senderOf returns the shares that an authenticated transaction counts against after the state s. A device counts for
 // the organisation that endorses it, so that a vendor gains nothing from the keys of devices that it has sold.
-func senderOf(cfg *Config, s *state.State, tx *ledger.Parsed, facts state.Facts) (order.Sender, error) {
-	a, err := s.Sender(tx, cfg.blockTime(s), facts)
+func senderOf(s *state.State, tx *ledger.Parsed, now ledger.Millis, facts state.Facts) (order.Sender, error) {
+	a, err := s.Sender(tx, now, facts)
 	org := a.Org
 	if a.Keys == state.DeviceKeys {
 		org = a.Vendor

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -28,12 +29,15 @@ type junkLeader struct {
 }
 
 func (l junkLeader) Assemble(
-	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
 ) ([]byte, order.Ref, error) {
-	if l.on.Load() {
-		txs = [][]byte{l.junk()}
-	}
-	return l.App.Assemble(ctx, prev, view, txs)
+	return l.App.Assemble(ctx, prev, view, func(check order.Check) ([]order.Item, error) {
+		block, err := txs(check)
+		if !l.on.Load() { // The test may have set the flag, and then sent a transaction, since Assemble began.
+			return block, err
+		}
+		return ordertest.Source(l.junk())(check)
+	})
 }
 
 // newJunkCluster returns a cluster, and for each member a flag that makes it order only junk.
@@ -113,7 +117,7 @@ func TestBackdatingLeaderIsReplaced(t *testing.T) {
 
 // TestCatchingUpEndsNoWait has a member catch up, as a dishonest one can make it do after every block of junk.
 func TestCatchingUpEndsNoWait(t *testing.T) {
-	w := startWithholding(t)
+	w := startWithholding(t, node.DistrustItself)
 	testkit.Must(w.Hold(t.Context(), w.revocation))
 	w.later()
 	w.later()
@@ -313,6 +317,49 @@ func TestOneVendorCannotFillTheNodes(t *testing.T) {
 	}
 }
 
+// TestFullLeaderKeepsAMembersOldest has a key fill the leader's queue with revocations, and send another transaction to
+// a follower. The follower measures the account's wait by that one, so the leader must make room for it.
+func TestFullLeaderKeepsAMembersOldest(t *testing.T) {
+	testtier.Slow(t)
+	var paused, taken atomic.Bool
+	c := newClusterWith(t, 2, func(c *nodetest.Cluster) {
+		c.Patience, c.Heartbeat = time.Hour, time.Second
+		c.Configure = func(_ string, cfg *node.Config) {
+			cfg.WithOrders(func(app order.App) order.App { return gatedLeader{app, &paused, nil} })
+			cfg.WrapExchange = func(next http.RoundTripper) http.RoundTripper { return forwarding{next, &taken} }
+		}
+	})
+	paused.Store(true)
+	leader := c.leader()
+	large := func(nonce uint64, body []byte) []byte {
+		options := ledgertest.TxOptions{Nonce: nonce, Weight: ledger.MaxWeight}
+		return c.C.Tx(c.Now(), options, [][]byte{body}, "acme-cells/line")
+	}
+	nothing := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey})
+	for nonce := range uint64(170) {
+		_, err := c.Node(leader).Hold(c.ctx, large(nonce, nothing))
+		if err != nil && !errors.Is(err, ledger.ErrBusy) {
+			t.Fatal(err)
+		}
+	}
+	testkit.Must(c.Node(c.except(leader)[0]).Hold(c.ctx, large(0, []byte{0})))
+	c.until("the leader has taken the transaction", taken.Load)
+}
+
+// forwarding notes that a leader has taken a forwarded transaction.
+type forwarding struct {
+	http.RoundTripper
+	taken *atomic.Bool
+}
+
+func (f forwarding) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := f.RoundTripper.RoundTrip(r)
+	if err == nil && r.URL.Path == node.PathSubmit && resp.StatusCode == http.StatusOK {
+		f.taken.Store(true)
+	}
+	return resp, err
+}
+
 // gatedLeader is a leader that assembles no block from the time when paused is set until release is closed.
 type gatedLeader struct {
 	order.App
@@ -321,7 +368,7 @@ type gatedLeader struct {
 }
 
 func (l gatedLeader) Assemble(
-	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
 ) ([]byte, order.Ref, error) {
 	if l.paused.Load() {
 		select {

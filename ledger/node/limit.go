@@ -31,6 +31,11 @@ const (
 	limiterKeys  = 1 << 16     // keys per generation; an evicted key starts with a full bucket
 )
 
+// shortLife limits the exemption of revocations from the rate limit. They are exempt because each takes effect only
+// once, but one that expires in the queue can be repeated for ever. So those that expire within this time have a rate
+// limit of their own. The others stay exempt, so that the thief of a key cannot keep its owner from revoking it.
+const shortLife = time.Minute
+
 func newLimiter() *limiter { return &limiter{used: map[ledger.Hash]keyBucket{}} }
 
 // take reports whether key may submit the transaction id at time now, and spends a token if needed.

@@ -82,6 +82,33 @@ func TestDeviceKeysAreLimited(t *testing.T) {
 	}
 }
 
+// TestExpiringRevocationsAreLimited has the thief of a device's key repeat a revocation that never reaches a block. The
+// node must stop accepting it, but still take the revocation that the device itself sends.
+func TestExpiringRevocationsAreLimited(t *testing.T) {
+	c := ledgertest.Bootstrap(5, 1)
+	n, clock := startSingle(t, c)
+	publishToRevoke(t, n, c, clock)
+	spki := c.SPKI("device/ACME-1")
+	n.UseUpRate(ledger.Sum(spki))
+	revoke := [][]byte{ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeKey, Reason: ledger.KeyCompromise,
+		Target: ledger.Sum(spki), SPKI: spki,
+	})}
+	for nonce := range uint64(12) {
+		short := ledgertest.TxOptions{Nonce: nonce, Expires: clock.Now().Add(time.Second)}
+		err := n.Accept(t.Context(), c.Tx(clock.Now(), short, revoke, "device/ACME-1"))
+		code, _ := reason.CodeOf(err)
+		if nonce < 8 && err != nil || nonce >= 8 && code != reason.RateLimited {
+			t.Fatalf("revocation %d: %v", nonce, err)
+		}
+		clock.Advance(2 * time.Second)
+	}
+	res, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{}, revoke, "device/ACME-1"))
+	if err != nil || res.Verdicts[0].Code != reason.Accepted {
+		t.Errorf("a revocation with the usual lifetime: %+v, %v", res, err)
+	}
+}
+
 // TestRevokedKeysAreLimited checks that a revoked line key, and the keys of a revoked organisation, have the same rate
 // limit as a device's key. Their refused operations use no quota, so they could otherwise fill the log. A transaction
 // that an authorised key countersigns is not limited.

@@ -101,7 +101,8 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 		exchange: exchange, driver: driver}
 	intake := &intake{cfg: cfg, store: store, loop: loop, tips: tips, facts: facts, parsed: parsed, backlog: backlog,
 		waiters: waiters, failure: failure, ordering: ordering, driver: driver, turns: newCheckTurns(),
-		limiter: newLimiter()}
+		limiter:    newLimiter(),
+		shortLived: newLimiter()}
 	watchdog := &watchdog{cfg: cfg, tasks: tasks, backlog: backlog, roster: roster, keyring: keyring, peers: peers,
 		ordering: ordering, intake: intake}
 	app := app{cfg: cfg, loop: loop, facts: facts, parsed: parsed, waiters: waiters, roster: roster,

@@ -113,6 +113,9 @@ func (api *peerAPI) serveTransaction(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		it, err = api.intake.acceptFromPeer(r.Context(), raw)
 	}
+	if r.URL.RawQuery == queryOldest {
+		it.OldestAt = peer.Of(r.Context())
+	}
 	if engine := api.ordering.raft(); err == nil && engine == nil {
 		err = order.ErrBusy
 	} else if err == nil {

@@ -95,9 +95,12 @@ func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
 // free, so that votes and cosignatures never queue behind transactions.
 const maxForwarding = peer.MaxRequests - 8
 
+// queryOldest marks a forwarded transaction as its account's oldest at the sending member. See order.Item.OldestAt.
+const queryOldest = "oldest"
+
 // forward implements order.RaftConfig.Forward. It returns order.ErrBusy if the leader is unreachable or temporarily
 // unable to accept the transaction.
-func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
+func (p *peers) forward(ctx context.Context, leader string, tx order.Item) error {
 	ctx, cancel := context.WithTimeout(ctx, peerPostTimeout)
 	defer cancel()
 	known, _ := p.forwarding.LoadOrStore(leader, make(chan struct{}, maxForwarding))
@@ -106,7 +109,11 @@ func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
 		defer func() { <-known.(chan struct{}) }()
 	case <-ctx.Done(): // The request fails below.
 	}
-	_, err := p.post(ctx, leader, pathSubmit, tx, 1<<10)
+	path := pathSubmit
+	if tx.OldestAt != "" {
+		path += "?" + queryOldest
+	}
+	_, err := p.post(ctx, leader, path, tx.Raw, 1<<10)
 	code, ok := reason.CodeOf(err)
 	if ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted) ||
 		err != nil && !ok {

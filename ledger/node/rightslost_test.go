@@ -33,7 +33,7 @@ func (s *pausedLeader) orders(a order.App) order.App {
 }
 
 func (s *pausedLeader) Assemble(
-	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
 ) ([]byte, order.Ref, error) {
 	if s.once.CompareAndSwap(true, false) {
 		close(s.reached)

@@ -137,7 +137,7 @@ func (g *guard) sendStatement(raw []byte) {
 	defer cancel()
 	var sends sync.WaitGroup
 	for _, peer := range g.roster.others() {
-		sends.Go(func() { _ = g.peers.forward(ctx, peer, raw) })
+		sends.Go(func() { _ = g.peers.forward(ctx, peer, order.Item{Raw: raw}) })
 	}
 	// It takes a block to itself, so nothing needs to parse it for its weight.
 	_ = g.ordering.submit(ctx, order.Item{ID: ledger.Sum(raw), Raw: raw, Weight: ledger.MaxBlockWeight})

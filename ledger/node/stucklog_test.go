@@ -20,11 +20,16 @@ type idler struct {
 	idle *atomic.Bool
 }
 
-func (i idler) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
-	if i.idle.Load() {
-		return nil, order.Ref{}, order.ErrNothing
-	}
-	return i.App.Assemble(ctx, prev, view, txs)
+func (i idler) Assemble(
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
+) ([]byte, order.Ref, error) {
+	return i.App.Assemble(ctx, prev, view, func(check order.Check) ([]order.Item, error) {
+		block, err := txs(check)
+		if i.idle.Load() {
+			return nil, err
+		}
+		return block, err
+	})
 }
 
 // newIdleCluster returns a cluster of four, and for each member a flag that stops it from ordering in any log.

@@ -1,10 +1,13 @@
 package node
 
 import (
+	"fmt"
+
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
 // A halt must show, even where one member can cause it. So while an account has waited for a minute, this member does
@@ -14,7 +17,41 @@ import (
 // reviewBacklog measures the waits again, and tells the machine whether statuses must go stale.
 func (d *driver) reviewBacklog() {
 	d.review = d.backlog.Review(d.cfg.Now())
-	d.machine.LetStale(d.review.Stale)
+	d.machine.LetStale(d.letsStale())
+}
+
+// letsStale reports whether this member holds back the time in its cosignatures. A sole member never does, because it
+// has no leader to distrust.
+func (d *driver) letsStale() bool {
+	return d.review.Stale && (len(d.roster.members().Members) > 1 || d.cfg.distrustsItself)
+}
+
+// waitingHealth describes the backlog. It also returns an error for Health, which is empty unless a wait is too long.
+func (d *driver) waitingHealth() (h wire.WaitingHealth, problem string) {
+	if d.review.Held == 0 {
+		return h, ""
+	}
+	longest := d.review.Waits[0]
+	h = wire.WaitingHealth{
+		Transactions: d.review.Held,
+		Longest:      longest.For.Seconds(),
+		Organisation: d.organisationOf(longest.Sender),
+	}
+	if !d.review.Stale {
+		return h, ""
+	}
+	problem = fmt.Sprintf("no transaction of one account of organisation %s has become final for %.0f s; transaction %x is waiting", h.Organisation, h.Longest, longest.ID)
+	if d.letsStale() {
+		problem += ", so this member lets statuses go stale"
+	}
+	return h, problem
+}
+
+// organisationOf returns the name of the organisation in a result of senderOf.
+func (d *driver) organisationOf(s order.Sender) string {
+	var id ledger.OrgID
+	copy(id[:], s.Org)
+	return d.machine.Head().OrganisationName(id)
 }
 
 // complaint returns the transaction with which this member must ask for another leader, or nil if it need not. After a
@@ -40,7 +77,7 @@ func (d *driver) endWaits(parent *state.State, p *commit.Pending) error {
 	}
 	for _, tx := range p.Block.Txs {
 		if logged[tx.ID] { // Anybody can put another's name on a transaction that gets no log entry.
-			sender, err := senderOf(d.cfg, parent, tx, d.facts)
+			sender, err := senderOf(parent, tx, p.Block.Header.Time, d.facts)
 			if err != nil {
 				return err
 			}
@@ -65,7 +102,7 @@ func (d *driver) restartInvalidWaits(s *state.State) error {
 		refusal, err := state.CheckTransaction(s, tx, d.cfg.blockTime(s), d.facts)
 		it := w.Item
 		if refusal == nil && err == nil {
-			it.Sender, err = senderOf(d.cfg, s, tx, d.facts)
+			it.Sender, err = senderOf(s, tx, d.cfg.blockTime(s), d.facts)
 		}
 		if err != nil {
 			return err

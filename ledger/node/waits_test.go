@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -42,15 +44,17 @@ func (w *withholdingLeader) orders(a order.App) order.App {
 }
 
 func (w *withholdingLeader) Assemble(
-	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
 ) ([]byte, order.Ref, error) {
+	all := ordertest.Take(txs)
+	txs = ordertest.Source(all...)
 	if w.on.Load() {
-		all := len(txs)
-		txs = slices.DeleteFunc(slices.Clone(txs), func(raw []byte) bool {
+		kept := slices.DeleteFunc(slices.Clone(all), func(raw []byte) bool {
 			body := testkit.Must(ledger.ParseSubmission(raw, ledger.ForLedger)).Bodies[0]
 			return ledger.Announces(body, ledger.OpStatus)
 		})
-		if len(txs) < all {
+		txs = ordertest.Source(kept...)
+		if len(kept) < len(all) {
 			select {
 			case w.dropped <- struct{}{}:
 			default:
@@ -72,7 +76,7 @@ type withholding struct {
 	nonce      uint64
 }
 
-func startWithholding(t *testing.T) *withholding {
+func startWithholding(t *testing.T, configure ...func(*node.Config)) *withholding {
 	t.Helper()
 	w := &withholding{t: t, c: ledgertest.Bootstrap(18, 1), clock: &ledgertest.Clock{}, nonce: 10,
 		leader: &withholdingLeader{dropped: make(chan struct{}, 1)}}
@@ -80,6 +84,9 @@ func startWithholding(t *testing.T) *withholding {
 	mustInit(t, w.c, mem)
 	cfg := nodetest.Config(w.c, mem, w.clock)
 	cfg.WithOrders(w.leader.orders)
+	for _, change := range configure {
+		change(&cfg)
+	}
 	w.Member = testkit.Must(node.Open(t.Context(), cfg))
 	t.Cleanup(func() { _ = w.Close() })
 	w.index, w.revocation = publishToRevoke(t, w.Member, w.c, w.clock)
@@ -127,7 +134,7 @@ func publishToRevoke(
 // TestCensoredAccountMakesStatusesStale checks that a member stops the time in its cosignatures once an account has
 // waited for a minute, so that OCSP answers tryLater. New blocks of other accounts do not change that.
 func TestCensoredAccountMakesStatusesStale(t *testing.T) {
-	w := startWithholding(t)
+	w := startWithholding(t, node.DistrustItself)
 	ask := ocspQuery(t, w.c, w.Member, w.clock, w.c.Device("ACME-1", "acme-cells.example", 0))
 	testkit.Must(w.Hold(t.Context(), w.revocation))
 	if !w.later() || ask() != "good, reason 0" {
@@ -152,9 +159,25 @@ func TestCensoredAccountMakesStatusesStale(t *testing.T) {
 	}
 }
 
+// TestSoleMemberStaysFresh checks that a long wait at a sole member shows in its health, with the organisation's name,
+// but not in its cosignatures.
+func TestSoleMemberStaysFresh(t *testing.T) {
+	w := startWithholding(t)
+	testkit.Must(w.Hold(t.Context(), w.revocation))
+	for range 4 {
+		if !w.later() {
+			t.Fatal("the cosignature is not renewed")
+		}
+	}
+	h := testkit.Must(w.Health(t.Context()))
+	if h.Waiting.Organisation != "acme-cells" || !strings.Contains(h.Error, "acme-cells") {
+		t.Errorf("the health is %+v", h)
+	}
+}
+
 // TestBusyAccountIsNotStale checks that an account cannot make statuses stale by overtaking its own transaction.
 func TestBusyAccountIsNotStale(t *testing.T) {
-	w := startWithholding(t)
+	w := startWithholding(t, node.DistrustItself)
 	testkit.Must(w.Hold(t.Context(), w.revocation))
 	for range 4 {
 		if !w.later() {
@@ -167,7 +190,7 @@ func TestBusyAccountIsNotStale(t *testing.T) {
 // TestWaitFollowsTheAccount has the admins revoke a key that has a waiting transaction. The key's other transactions
 // then count for another account, and must still end that wait.
 func TestWaitFollowsTheAccount(t *testing.T) {
-	w := startWithholding(t)
+	w := startWithholding(t, node.DistrustItself)
 	nothing := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey})
 	testkit.Must(w.Hold(t.Context(),
 		w.c.Tx(w.clock.Now(), ledgertest.TxOptions{}, [][]byte{nothing}, "acme-cells/line")))
@@ -185,7 +208,7 @@ func TestWaitFollowsTheAccount(t *testing.T) {
 // TestInvalidTransactionLeavesTheBacklog lets a withheld transaction expire. Its client must learn that, and the member
 // must stop waiting for it.
 func TestInvalidTransactionLeavesTheBacklog(t *testing.T) {
-	w := startWithholding(t)
+	w := startWithholding(t, node.DistrustItself)
 	answered := make(chan error, 1)
 	go func() {
 		_, err := w.Submit(t.Context(), w.revocation)

@@ -51,7 +51,7 @@ func (w *watchdog) followLeader(ctx context.Context) {
 func (w *watchdog) resend(ctx context.Context) {
 	slots := make(chan struct{}, maxResending)
 	for age := time.Duration(0); ctx.Err() == nil; age = w.cfg.resendInterval() {
-		for _, it := range w.backlog.Since(w.cfg.Now().Add(-age)) {
+		for _, it := range w.backlog.Since(w.cfg.Now().Add(-age), w.cfg.Member) {
 			select {
 			case slots <- struct{}{}:
 			case <-ctx.Done():

@@ -23,7 +23,8 @@ type Backlog struct {
 	queue    Queue
 	held     map[ledger.Hash]*held
 	arrivals uint64
-	served   map[Sender]time.Time // when a transaction of each account last became final
+	served   map[Sender]time.Time // when the wait of each account last restarted
+	reviewed []Wait               // the result of the last review
 }
 
 type held struct {
@@ -84,28 +85,39 @@ func (b *Backlog) oldestFirst() []*held {
 	return slices.SortedFunc(maps.Values(b.held), func(x, y *held) int { return cmp.Compare(x.arrival, y.arrival) })
 }
 
-// Since returns the transactions that have been held since the given time or longer, in a fair order for sending.
-func (b *Backlog) Since(t time.Time) (items []Item) {
+// Since returns the transactions that have been held since the given time or longer, in the order for sending. Each
+// account's oldest comes first, with the name of this member in Item.OldestAt. The others follow in a fair order.
+func (b *Backlog) Since(t time.Time, member string) []Item {
 	b.mu.Lock()
 	all := b.oldestFirst()
 	b.mu.Unlock()
-	var fair Queue
+	var oldest, others Queue
+	seen := map[Sender]bool{}
 	for _, h := range all {
-		if !h.since.After(t) {
-			fair.Add(h.Item)
+		it := h.Item
+		switch {
+		case h.since.After(t):
+		case seen[it.account()]:
+			others.Add(it)
+		default:
+			it.OldestAt = member
+			oldest.Add(it)
 		}
+		seen[it.account()] = true
 	}
-	for block := fair.Take(); block != nil; block = fair.Take() {
-		items = append(items, block...)
-	}
-	return items
+	return append(oldest.drain(), others.drain()...)
 }
 
 // A Wait is an account's oldest transaction, and the time for which it has been held while none of the account's
 // transactions became final.
+//
+// The wait restarts when that transaction leaves the backlog, because a leader with a full queue need not have kept the
+// account's other transactions. A wait that has already made statuses stale goes on.
 type Wait struct {
 	Item
 	For time.Duration
+
+	arrival uint64
 }
 
 // A Review is what a member concludes from its backlog.
@@ -115,23 +127,30 @@ type Review struct {
 	// Overdue is the transaction with which the member must ask for another leader, or nil. It belongs to the account
 	// that has waited longest, if that wait is itself too long, so that the other members see the same wait.
 	Overdue *Item
-	Stale   bool // An account has waited so long that the member must not advance the time in its cosignatures.
+	Stale   bool // An account has waited so long that a member with peers must stop the time in its cosignatures.
 }
 
 // Review measures the waits at the time now.
 func (b *Backlog) Review(now time.Time) Review {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	for _, w := range b.reviewed {
+		h := b.held[w.ID]
+		if w.For < staleAfter*b.patience && (h == nil || h.arrival != w.arrival) {
+			b.served[w.account()] = now
+		}
+	}
 	all, served := b.oldestFirst(), map[Sender]time.Time{}
 	r := Review{Held: len(all)}
 	for _, h := range all {
 		if _, seen := served[h.account()]; !seen {
 			served[h.account()] = b.served[h.account()]
-			r.Waits = append(r.Waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(served[h.account()]))})
+			r.Waits = append(r.Waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(served[h.account()])), h.arrival})
 		}
 	}
 	b.served = served // Accounts without a held transaction need no record.
 	slices.SortStableFunc(r.Waits, func(x, y Wait) int { return cmp.Compare(y.For, x.For) })
+	b.reviewed = r.Waits
 	switch {
 	case len(all) == 0:
 	case r.Waits[0].For >= b.patience:

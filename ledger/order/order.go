@@ -82,10 +82,10 @@ var ErrLater = errors.New("the block requires a newer build")
 type App interface {
 	// Last returns the newest block that is final and durable.
 	Last() Ordered
-	// Assemble builds and signs the block after prev, leaving out transactions that are already applied. Only the
-	// leader calls it. It waits while too many blocks are not final, and returns ErrNothing if the block would be
-	// empty.
-	Assemble(ctx context.Context, prev Ref, view uint64, txs [][]byte) ([]byte, Ref, error)
+	// Assemble builds and signs the block after prev. Only the leader calls it. It waits while too many blocks are not
+	// final. It then calls txs once, with a check for the state and the time of this very block, so that no transaction
+	// expires between its turn and its block. It returns ErrNothing if the block would be empty.
+	Assemble(ctx context.Context, prev Ref, view uint64, txs Source) ([]byte, Ref, error)
 	// Fit returns why this node should not lead, or nil if it may. For example, the node is unresponsive, its clock is
 	// wrong, or it has diverged. It can still be a follower. Fit returns when ctx ends at the latest.
 	Fit(ctx context.Context) error

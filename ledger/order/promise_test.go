@@ -68,6 +68,8 @@ type simulation struct {
 	probes    []*probe // for each honest account, the transaction that it waits for, or nil
 	final     map[ledger.Hash]bool
 	longest   time.Duration
+
+	vendor vendor
 }
 
 // TestPromise runs each kind of consortium with several seeds.
@@ -99,6 +101,16 @@ func TestPromise(t *testing.T) {
 			t.Logf("the longest wait was %v", longest)
 		})
 	}
+	for _, members := range []int{1, 4} {
+		for _, fate := range fates {
+			t.Run(fmt.Sprintf("%d members, junk that %s", members, fate), func(t *testing.T) {
+				t.Parallel()
+				for seed := first; seed <= first+seeds/4; seed++ {
+					runVendors(t, seed, members, fate)
+				}
+			})
+		}
+	}
 }
 
 // run simulates five minutes more than the promised time, and returns the longest wait of an honest client.
@@ -113,7 +125,7 @@ func (s *simulation) run(seed uint64, within time.Duration) time.Duration {
 func newSimulation(t *testing.T, seed uint64, members, dishonest, down int) *simulation {
 	rng := rand.New(rand.NewPCG(seed, uint64(members)))
 	s := &simulation{t: t, rng: rng, now: time.Unix(1e9+rng.Int64N(1e6), 0), quorum: 2*members/3 + 1,
-		probes: make([]*probe, 3), final: map[ledger.Hash]bool{}}
+		probes: make([]*probe, ownProbe+len(vendorSenders)), final: map[ledger.Hash]bool{}}
 	skew := 10 * time.Second // The members refuse blocks beyond that.
 	if dishonest > 0 {
 		skew = time.Second // The promised times assume that the clocks agree about the turn.
@@ -196,7 +208,7 @@ func (s *simulation) runClients() {
 		}
 	}
 	for i, p := range s.probes {
-		if p == nil && s.rng.IntN(20) == 0 {
+		if p == nil && i < ownProbe && s.rng.IntN(20) == 0 {
 			it := s.made.of(fmt.Sprintf("org%d/admins/key", i), []string{"tiny", "revocation", "bytes"}[i])
 			s.probes[i] = &probe{Item: it, at: s.anyHonest(), since: s.now}
 			s.accept(s.probes[i].at, it)
@@ -225,7 +237,8 @@ func (s *simulation) resend(m *simMember) {
 		return
 	}
 	m.sentTo, m.sentAt = view, now
-	for _, it := range m.backlog.Since(now) {
+	s.recheck(m)
+	for _, it := range m.backlog.Since(now, m.name) {
 		s.forward(m, it)
 	}
 }
@@ -266,7 +279,7 @@ func (s *simulation) request(m *simMember, signer string, date time.Time, tx *It
 // and repeats an election after one or two.
 func (s *simulation) follow(m *simMember, leader string, term uint64) {
 	if m.leader == m.name && leader != m.name {
-		m.queue = Queue{}
+		m.queue.Clear()
 	}
 	m.leader, m.term, m.timeout = leader, term, s.now.Add(time.Second+s.upTo(time.Second))
 	if leader != "" {
@@ -318,9 +331,10 @@ func (s *simulation) lead(m *simMember) {
 		return
 	}
 	if followers >= s.quorum {
-		s.finalise(m.queue.Take())
+		s.finalise(s.execute(s.assemble(m)))
+		s.runVendor(m)
 		for _, p := range s.probes {
-			if p != nil && m.queue.leaves[p.ID] != nil && len(p.Raw) < 1000 {
+			if p != nil && m.queue.leaves[p.ID] != nil && len(p.Raw) < 1000 && p.Org != "vendor" {
 				p.passed++
 			}
 		}
@@ -338,6 +352,9 @@ func (s *simulation) finalise(block []Item) {
 	for i, p := range s.probes {
 		if p != nil && s.final[p.ID] {
 			s.probes[i] = nil
+			if i == ownProbe {
+				s.vendor.served++
+			}
 		}
 	}
 }
@@ -380,7 +397,8 @@ func (s *simulation) check(seed uint64, within time.Duration) {
 		s.longest = max(s.longest, waited)
 		switch {
 		case within > 0 && waited > within:
-			s.t.Fatalf("seed %d: %v has waited for %v, during %v and %v", seed, p.Sender, waited, s.tactics, s.floods)
+			s.t.Fatalf("seed %d: %v has waited for %v, during %v, %v and %+v",
+				seed, p.Sender, waited, s.tactics, s.floods, s.vendor.trick)
 		case waited > time.Minute+time.Second && !p.at.stale:
 			s.t.Fatalf("seed %d: %v has waited for %v, and statuses are still fresh", seed, p.Sender, waited)
 		case p.passed > fewBlocks:

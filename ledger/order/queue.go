@@ -2,7 +2,9 @@ package order
 
 import (
 	"cmp"
+	"container/list"
 	"slices"
+	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
@@ -36,6 +38,10 @@ type Item struct {
 	Weight  uint64 // signature weight, at most ledger.MaxBlockWeight
 	Work    uint64 // declared contract work, at most contract.MaxBlockWork
 	Revokes bool   // It has a revocation, which need not take effect.
+
+	Expires ledger.Millis // 0 if only the state can tell whether it has expired
+	// OldestAt names the member that sends the transaction, if it is its account's oldest in that member's [Backlog].
+	OldestAt string
 }
 
 // cost returns the largest of the item's shares of a block's four limits.
@@ -46,15 +52,20 @@ func (it *Item) cost() uint64 {
 
 // A Queue shares blocks fairly between organisations, then between an organisation's accounts, and then between an
 // account's keys. A backlog therefore delays only its own sender, and more keys gain an organisation nothing. The zero
-// value is an empty queue. It is not safe for concurrent use.
+// value is an empty queue. It is safe for concurrent use.
 //
 // Each level uses self-clocked fair queueing (Golestani, 1994): the next transaction is the one that would finish first
 // if all were served at the same time. So a small transaction overtakes large ones, and a large one still gets its
 // turn. A key's revocations go before its other transactions, which keep their order of arrival.
+//
+// [Queue.Take] has the rules for transactions that become invalid while they wait.
 type Queue struct {
-	root   flow
-	leaves map[ledger.Hash]*flow
-	opener ledger.Hash // the transaction that did not fit into the last block
+	mu      sync.Mutex
+	root    flow
+	leaves  map[ledger.Hash]*flow
+	carried *flow  // the transaction that did not fit into the last block; its sender has paid for it
+	events  uint64 // counts arrivals and extra turns, and so dates them
+	blocks  uint64 // how many blocks in a row have left transactions behind
 }
 
 // A flow is a node of the queue's tree: the root, an organisation, an account, a key or a transaction.
@@ -71,67 +82,152 @@ type flow struct {
 	start, finish uint64 // of the flow's next transaction, on its parent's clock
 
 	arrivals, arrival uint64 // These count the insertions of children, and so break ties.
+
+	// since is the value of Queue.events when a transaction arrived, or when an account or key last had an extra turn.
+	since uint64
+
+	byAge    list.List              // an account's transactions, the oldest first
+	place    *list.Element          // a transaction's element in that list
+	oldestAt map[string]ledger.Hash // an account's oldest transaction at each member
 }
 
-// Add adds a transaction, unless the queue has its id already. If the queue is then over its capacity, Add drops
-// transactions and returns their ids, which may include the new one. It picks the largest organisation, then its
-// largest account, then that account's largest key, and drops the transaction that this key would get last.
+// Add adds a transaction, unless the queue has its id already. If the queue is then over its capacity, Add evicts
+// transactions and returns their ids, which may include the new one. It evicts an account's oldest transaction only if
+// no account has two.
 func (q *Queue) Add(it Item) (dropped []ledger.Hash) {
-	if q.leaves[it.ID] != nil {
-		return nil
-	}
-	if q.leaves == nil {
-		q.leaves = map[ledger.Hash]*flow{}
-	}
-	leaf := &flow{parent: q.root.child(it.Org).child(it.Account).child(it.Key), item: &it}
-	if !it.Revokes {
-		leaf.finish = 1
-	}
-	q.leaves[it.ID] = leaf
-	for f := leaf; f != nil; f = f.parent {
-		f.size += it.cost()
-		f.reorder()
-	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.insert(it)
 	for q.root.size > queueCost {
-		key := q.root.largest().largest().largest()
-		last := key.children[len(key.children)-1].item.ID
-		q.Remove(last)
-		dropped = append(dropped, last)
+		id := q.victim().item.ID
+		q.remove(id)
+		dropped = append(dropped, id)
 	}
 	return dropped
 }
 
 // Remove removes a transaction, if the queue has it. Its sender does not pay for it.
 func (q *Queue) Remove(id ledger.Hash) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.remove(id)
+}
+
+// Clear removes all transactions.
+func (q *Queue) Clear() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.root = flow{}
+	q.leaves = nil
+	q.carried = nil
+	q.blocks = 0
+}
+
+// Len returns the number of transactions.
+func (q *Queue) Len() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.leaves)
+}
+
+// The callers of the following methods must hold the queue's lock.
+
+// insert is like Add, but ignores the capacity.
+func (q *Queue) insert(it Item) {
+	if q.leaves == nil {
+		q.leaves = map[ledger.Hash]*flow{}
+	}
+	leaf := q.leaves[it.ID]
+	if leaf == nil {
+		q.events++
+		leaf = &flow{parent: q.root.child(it.Org).child(it.Account).child(it.Key), item: &it, since: q.events}
+		if !it.Revokes {
+			leaf.finish = 1
+		}
+		leaf.place = leaf.account().byAge.PushBack(leaf)
+		q.leaves[it.ID] = leaf
+		for f := leaf; f != nil; f = f.parent {
+			f.size += it.cost()
+			f.reorder()
+		}
+	}
+	if it.OldestAt == "" {
+		return
+	}
+	account := leaf.account()
+	if account.oldestAt == nil {
+		account.oldestAt = map[string]ledger.Hash{}
+	}
+	account.oldestAt[it.OldestAt] = it.ID
+}
+
+func (q *Queue) remove(id ledger.Hash) {
 	leaf := q.leaves[id]
+	if leaf == nil {
+		return
+	}
+	if leaf == q.carried {
+		q.carried = nil
+	}
 	delete(q.leaves, id)
+	leaf.account().byAge.Remove(leaf.place)
 	for f := leaf; f != nil; f = f.parent {
 		f.size -= leaf.item.cost()
 		f.reorder()
 	}
 }
 
-// Take removes and returns the transactions of the next block. The block ends at the first transaction that does not
-// fit, and that one opens the next block. A trickle of small transactions could otherwise keep a large one waiting for
-// hundreds of nearly empty blocks.
-func (q *Queue) Take() (block []Item) {
-	var bytes, weight, work uint64
-	for len(q.leaves) > 0 && len(block) < blockTxs {
-		leaf := cmp.Or(q.leaves[q.opener], q.root.next())
-		it := leaf.item
-		bytes, weight, work = bytes+uint64(len(it.Raw)), weight+it.Weight, work+it.Work
-		if len(block) > 0 && (bytes > blockBytes || weight > ledger.MaxBlockWeight || work > contract.MaxBlockWork) {
-			q.opener = it.ID
-			break
-		}
-		for f := leaf.parent; f.parent != nil; f = f.parent {
-			f.start += it.cost()
-			f.parent.clock = max(f.parent.clock, f.start)
-		}
-		q.Remove(it.ID)
-		block, q.opener = append(block, *it), ledger.Hash{}
+// victim returns the transaction that a full queue evicts. It picks the largest organisation, then its largest account,
+// then that account's largest key, and returns the transaction that this key would get last. It passes over the
+// transactions by which a member measures an account's wait, for as long as it has a choice.
+func (q *Queue) victim() *flow {
+	hasTwo := func(account *flow) bool { return account.byAge.Len() > 1 }
+	org := q.root.largest(func(org *flow) bool { return slices.ContainsFunc(org.children, hasTwo) })
+	if org == nil {
+		all := func(*flow) bool { return true }
+		return q.root.largest(all).largest(all).next()
 	}
-	return block
+	account := org.largest(hasTwo)
+	key := account.largest(func(key *flow) bool { return key.lastSpare() != nil })
+	if key == nil {
+		return account.byAge.Back().Value.(*flow)
+	}
+	return key.lastSpare()
+}
+
+// lastSpare returns a key's last transaction that is not its account's oldest, or nil if there is none.
+func (f *flow) lastSpare() *flow {
+	for _, leaf := range slices.Backward(f.children) {
+		if !leaf.isOldest() {
+			return leaf
+		}
+	}
+	return nil
+}
+
+// isOldest reports whether a transaction is its account's oldest, in this queue or at some member.
+func (f *flow) isOldest() bool {
+	for _, id := range f.account().oldestAt {
+		if id == f.item.ID {
+			return true
+		}
+	}
+	return f.place == f.account().byAge.Front()
+}
+
+// account returns the account of a transaction.
+func (f *flow) account() *flow { return f.parent.parent }
+
+// charge makes a transaction use the turn of its key, its account and its organisation.
+func (f *flow) charge() {
+	for payer := f.parent; payer.parent != nil; payer = payer.parent {
+		// A sender that has been passed over for its invalid transactions must not save up its share meanwhile.
+		if payer.start+blockCost < payer.parent.clock {
+			payer.start = payer.parent.clock - blockCost
+		}
+		payer.start += f.item.cost()
+		payer.parent.clock = max(payer.parent.clock, payer.start)
+	}
 }
 
 // child returns the child with a name. A new child starts now, so a sender cannot save up its share.
@@ -153,8 +249,15 @@ func (f *flow) next() *flow {
 	return f
 }
 
-func (f *flow) largest() *flow {
-	return slices.MaxFunc(f.children, func(a, b *flow) int { return cmp.Compare(a.size, b.size) })
+// largest returns the largest eligible child, or nil if there is none.
+func (f *flow) largest(eligible func(*flow) bool) *flow {
+	var found *flow
+	for _, child := range f.children {
+		if (found == nil || child.size > found.size) && eligible(child) {
+			found = child
+		}
+	}
+	return found
 }
 
 func (f *flow) compare(g *flow) int {

@@ -46,11 +46,17 @@ func (x *items) of(sender, shape string) Item {
 	return it
 }
 
+// takeValid takes a block from a queue whose transactions are all valid.
+func (q *Queue) takeValid() []Item {
+	block, _ := q.Take(func(it Item) (Sender, error) { return it.Sender, nil })
+	return block
+}
+
 // blocksUntil takes blocks until one has the transaction id, and returns their number. It calls refill before each.
 func blocksUntil(q *Queue, id ledger.Hash, refill func()) int {
 	for blocks := 1; blocks < 1000; blocks++ {
 		refill()
-		if slices.ContainsFunc(q.Take(), func(it Item) bool { return it.ID == id }) {
+		if slices.ContainsFunc(q.takeValid(), func(it Item) bool { return it.ID == id }) {
 			return blocks
 		}
 	}
@@ -80,11 +86,11 @@ func TestFloodDelaysNobodyElse(t *testing.T) {
 					}
 				}
 				flood()
-				q.Take()
+				q.takeValid()
 				flood()
 				it := made.of(x.victim, shape)
 				q.Add(it)
-				if blocks := blocksUntil(&q, it.ID, flood); blocks > 3 {
+				if blocks := blocksUntil(&q, it.ID, flood); blocks > 4 { // One block may go to an extra turn.
 					t.Errorf("%s, %s, during a flood of %s: block %d", x.victim, shape, junk, blocks)
 				}
 			}
@@ -114,7 +120,7 @@ func TestOrderWithinAKey(t *testing.T) {
 		q.Add(all[0]) // A duplicate changes nothing.
 	}
 	want := []Item{all[1], all[3], all[0], all[2]}
-	if got := q.Take(); !slices.EqualFunc(got, want, func(a, b Item) bool { return a.ID == b.ID }) {
+	if got := q.takeValid(); !slices.EqualFunc(got, want, func(a, b Item) bool { return a.ID == b.ID }) {
 		t.Errorf("the block has %d transactions, or another order", len(got))
 	}
 }
@@ -160,7 +166,7 @@ func TestQueueAtRandom(t *testing.T) {
 			}
 		}
 		var bytes, weight, work uint64
-		block := q.Take()
+		block := q.takeValid()
 		for _, it := range block {
 			leave(it.ID)
 			bytes, weight, work = bytes+uint64(len(it.Raw)), weight+it.Weight, work+it.Work
@@ -172,6 +178,151 @@ func TestQueueAtRandom(t *testing.T) {
 	}
 	if q.root.size != 0 || len(q.root.byName) != 0 || len(q.leaves) != 0 {
 		t.Errorf("an empty queue keeps %d organisations and %d transactions", len(q.root.byName), len(q.leaves))
+	}
+}
+
+// TestDiscardsUseNoTurn puts junk before a key's valid transaction, which must still be in the first block. Expired
+// junk has no limit.
+func TestDiscardsUseNoTurn(t *testing.T) {
+	for why, count := range map[error]int{ErrExpired: 200, ErrInvalid: 15} {
+		var q Queue
+		var made items
+		for range count {
+			q.Add(made.of("acme/line/key", "half"))
+		}
+		valid := made.of("acme/line/key", "tiny")
+		q.Add(valid)
+		q.Add(made.of("other/line/key", "bytes"))
+		block, err := q.Take(func(it Item) (Sender, error) {
+			if it.Org == "acme" && it.ID != valid.ID {
+				return Sender{}, why
+			}
+			return it.Sender, nil
+		})
+		if err != nil || len(block) != 1 || block[0].ID != valid.ID {
+			t.Errorf("%v: the first block lacks the valid transaction (%v)", why, err)
+		}
+	}
+}
+
+// TestChecksAreBounded adds another invalid transaction during each check, which also needs the queue's lock.
+func TestChecksAreBounded(t *testing.T) {
+	for _, x := range []struct {
+		accounts, checks int
+		victim           string
+	}{{1, 16, "acme/admins/key"}, {50, 32, "other/line/key"}} {
+		var q Queue
+		var made items
+		checks := 0
+		q.Add(made.of("acme/account0/key", "half"))
+		q.Add(made.of(x.victim, "bytes"))
+		block, err := q.Take(func(it Item) (Sender, error) {
+			if !strings.HasPrefix(it.Account, "account") {
+				return it.Sender, nil
+			}
+			checks++
+			if checks < 1000 {
+				q.Add(made.of(fmt.Sprintf("acme/account%d/key%d", checks%x.accounts, checks), "half"))
+			}
+			return Sender{}, ErrInvalid
+		})
+		if err != nil || len(block) != 1 || checks != x.checks {
+			t.Errorf("%+v: %d checks gave %d transactions (%v)", x, checks, len(block), err)
+		}
+	}
+}
+
+// TestEndingABlockCostsATurn has a vendor end each block early, with a small transaction and a large one that expires
+// before the next block. Another vendor must still get half of the blocks.
+func TestEndingABlockCostsATurn(t *testing.T) {
+	var q Queue
+	var made items
+	for range 100 {
+		q.Add(made.of("other/line/key", "bytes"))
+	}
+	got := 0
+	for range 100 {
+		large := made.of("acme/line/key", "bytes")
+		q.Add(made.of("acme/line/key", "revocation"))
+		q.Add(large)
+		block, _ := q.Take(func(it Item) (Sender, error) {
+			if it.Org == "acme" && !it.Revokes && it.ID != large.ID {
+				return Sender{}, ErrExpired
+			}
+			return it.Sender, nil
+		})
+		if block[0].Org == "other" {
+			got++
+		}
+	}
+	if got < 45 {
+		t.Errorf("the other vendor has %d of 100 blocks", got)
+	}
+}
+
+func TestFullQueueDropsFromTheLargest(t *testing.T) {
+	var q Queue
+	var made items
+	for _, sender := range slices.Repeat([]string{"other/line/key", "acme/admins/key", "acme/line/key"}, 3) {
+		q.Add(made.of(sender, "work"))
+	}
+	for range 200 {
+		junk := made.of("acme/line/stolen", "work")
+		if dropped := q.Add(junk); len(dropped) > 0 && dropped[0] != junk.ID {
+			t.Fatal("the flood has displaced another transaction")
+		}
+	}
+}
+
+// TestFullQueueKeepsTheOldest fills the queue from ever more accounts, until each has only one transaction.
+func TestFullQueueKeepsTheOldest(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var q Queue
+	var made items
+	var queued []Item // the oldest first
+	lastResort := false
+	for i := range 2000 {
+		it := made.of(fmt.Sprintf("o%d/a%d/k%d", rng.IntN(3), rng.IntN(1+i/20), rng.IntN(3)), "work")
+		it.Revokes = rng.IntN(2) == 0
+		queued = append(queued, it)
+		for _, id := range q.Add(it) {
+			oldest := map[Sender]ledger.Hash{}
+			for _, other := range slices.Backward(queued) {
+				oldest[other.account()] = other.ID
+			}
+			at := slices.IndexFunc(queued, func(other Item) bool { return other.ID == id })
+			if len(oldest) == len(queued) {
+				lastResort = true
+			} else if oldest[queued[at].account()] == id {
+				t.Fatalf("the oldest of %v is evicted, although an account has two", queued[at].Sender)
+			}
+			queued = slices.Delete(queued, at, at+1)
+		}
+		if len(queued) > 128 {
+			t.Fatalf("the queue holds %d blocks", len(queued))
+		}
+	}
+	if !lastResort {
+		t.Error("some account always had two transactions")
+	}
+}
+
+// TestWaitRestartsWithItsTransaction checks that a row of transactions that expire one after another adds up to no long
+// wait, and that an expiry does not make stale statuses fresh.
+func TestWaitRestartsWithItsTransaction(t *testing.T) {
+	var made items
+	at := func(seconds int) time.Time { return time.Unix(int64(1e9+seconds), 0) }
+	b := NewBacklog(10 * time.Second)
+	for range 3 {
+		b.Add(made.of("acme/line/key", "tiny"), at(0))
+	}
+	b.Remove(b.Review(at(59)).Overdue.ID)
+	if b.Review(at(60)).Stale || b.Review(at(119)).Stale {
+		t.Error("the wait has not restarted")
+	}
+	b.Remove(b.Review(at(120)).Overdue.ID)
+	if !b.Review(at(121)).Stale {
+		t.Error("statuses are fresh, although nothing has become final")
 	}
 }
 

@@ -39,7 +39,7 @@ type RaftConfig struct {
 	// Dial returns an authenticated connection to a member.
 	Dial func(ctx context.Context, member string) (net.Conn, error)
 	// Forward passes a transaction to another member's Raft.Forwarded. Submit returns its errors.
-	Forward func(ctx context.Context, member string, tx []byte) error
+	Forward func(ctx context.Context, member string, tx Item) error
 	// Position calls another member's Raft.Position, and must authenticate that member. It is required if there are
 	// several members, because a snapshot is installed only if enough of them confirm it.
 	Position func(ctx context.Context, member string, index uint64) (Position, error)
@@ -100,8 +100,7 @@ type Raft struct {
 	replayed  int           // bytes applied since countReplay last asked for a snapshot; only it uses this
 	marks     [3]uint64     // the indexes at which it did so last, oldest first; only the state machine uses this
 
-	queueMu sync.Mutex
-	queue   Queue // the transactions that wait for this member's blocks
+	queue Queue // the transactions that wait for this member's blocks
 
 	mu      sync.Mutex
 	head    Ref // newest delivered block
@@ -293,7 +292,7 @@ func (r *Raft) mute() error {
 // Submit implements Orderer. The leader adds the transaction to its queue, and a follower forwards it to the leader.
 func (r *Raft) Submit(ctx context.Context, tx Item) error {
 	if leader := r.leader(); leader != "" && leader != r.cfg.Self {
-		return r.cfg.Forward(ctx, leader, tx.Raw)
+		return r.cfg.Forward(ctx, leader, tx)
 	}
 	return r.Forwarded(tx)
 }
@@ -307,10 +306,9 @@ func (r *Raft) Forwarded(tx Item) error {
 	if r.leader() != r.cfg.Self {
 		return fmt.Errorf("this member is not the leader: %w", ErrBusy)
 	}
-	r.queueMu.Lock()
-	defer r.queueMu.Unlock()
+	dropped := r.queue.Add(tx)
 	signal(r.queued)
-	if slices.Contains(r.queue.Add(tx), tx.ID) { // The members send other dropped transactions again.
+	if slices.Contains(dropped, tx.ID) { // The members send other dropped transactions again.
 		return ErrBusy
 	}
 	return nil

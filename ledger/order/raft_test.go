@@ -261,9 +261,9 @@ func (c *raftCluster) start(names ...string) {
 			Listen:  c.net.listen(name),
 			Rejoin:  "rejoin",
 			Dial:    func(ctx context.Context, to string) (net.Conn, error) { return c.net.dial(ctx, name, to) },
-			Forward: func(_ context.Context, to string, tx []byte) error {
+			Forward: func(_ context.Context, to string, tx order.Item) error {
 				if e := c.engine(to); e != nil {
-					return e.Forwarded(ordertest.Item(tx))
+					return e.Forwarded(tx)
 				}
 				return order.ErrBusy
 			},

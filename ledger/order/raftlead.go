@@ -22,9 +22,7 @@ func (r *Raft) watch() {
 			end()
 			end = func() {}
 			if !leader {
-				r.queueMu.Lock()
-				r.queue = Queue{} // The members send their backlogs to the new leader.
-				r.queueMu.Unlock()
+				r.queue.Clear() // The members send their backlogs to the new leader.
 			} else {
 				ctx, cancel := context.WithCancel(r.ctx)
 				end = cancel
@@ -111,7 +109,7 @@ func (r *Raft) lead(ctx context.Context) {
 	for err == nil {
 		select {
 		case <-r.queued:
-			err = r.propose(ctx, term, r.take())
+			err = r.propose(ctx, term)
 		case <-r.excluded: // Between two blocks, a handover loses none.
 			if !r.transport.mayLead(r.cfg.Self) {
 				r.handOver(r.raft)
@@ -129,15 +127,10 @@ func (r *Raft) lead(ctx context.Context) {
 	}
 }
 
-// take removes the transactions of the next block from the queue.
-func (r *Raft) take() (txs [][]byte) {
-	r.queueMu.Lock()
-	defer r.queueMu.Unlock()
-	for _, it := range r.queue.Take() {
-		txs = append(txs, it.Raw)
-		signal(r.queued) // There may be more.
-	}
-	return txs
+// take is the Source of this member's blocks.
+func (r *Raft) take(check Check) ([]Item, error) {
+	defer signal(r.queued) // There may be more.
+	return r.queue.Take(check)
 }
 
 // resign stops sending Raft requests until this member is no longer the leader, and then long enough for the others to
@@ -160,13 +153,13 @@ func (r *Raft) resign(ctx context.Context) {
 	}
 }
 
-// propose assembles a block from txs and commits it. It does nothing if no transaction is left.
-func (r *Raft) propose(ctx context.Context, term uint64, txs [][]byte) error {
-	if len(txs) == 0 {
+// propose assembles a block from the queue and commits it. It does nothing if no transaction is left.
+func (r *Raft) propose(ctx context.Context, term uint64) error {
+	if r.queue.Len() == 0 {
 		return nil
 	}
 	// Not r.delivered, which skips blocks that were already final.
-	block, ref, err := r.app.Assemble(ctx, r.newest(), term, txs)
+	block, ref, err := r.app.Assemble(ctx, r.newest(), term, r.take)
 	if errors.Is(err, ErrNothing) {
 		return nil
 	}

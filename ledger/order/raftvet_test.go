@@ -249,7 +249,7 @@ func noops(from, term uint64, n int) (out []*raft.Log) {
 // block returns a block of the given view, and makes ca-a reject that view.
 func (c *raftCluster) block(view uint64) []byte {
 	raw, _ := ordertest.Tx(c.apps["ca-a"].C, 1)
-	block, _, err := c.apps["ca-b"].Assemble(c.ctx, c.apps["ca-b"].Last().Ref, view, [][]byte{raw.Raw})
+	block, _, err := c.apps["ca-b"].Assemble(c.ctx, c.apps["ca-b"].Last().Ref, view, ordertest.Source(raw.Raw))
 	if err != nil {
 		c.t.Fatal(err)
 	}

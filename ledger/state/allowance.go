@@ -88,7 +88,7 @@ type bill struct {
 	limit       uint64 // the records' allowance
 	used        uint64 // by the fuller record, before the block
 	bytes       int    // may be negative
-	revoked     bool   // the signer is a device whose key has only revoked certificates
+	revoked     bool   // the signer is a revoked device, or the key of an operator certificate that has ended
 }
 
 // billFor returns an empty bill for a transaction at a block time.
@@ -102,13 +102,11 @@ func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 	b, account := bill{account: who, limit: who.Keys.Allowance(s.registry.orgs[who.Org])}, who.usageKey()
 	signer := env.Tx.Signers[0]
 	if who.Keys == DeviceKeys {
-		k, readErr := s.keyRecordFor(who.Vendor, signer)
-		if err = cmp.Or(err, readErr); k != nil {
-			signer = k.Device // A new key must not give a device a new allowance.
-			b.revoked = !slices.ContainsFunc(k.Certificates, func(c record.CertificateInfo) bool {
-				return c.Status != ledger.Revoked
-			})
+		device, revoked, readErr := s.billedDevice(who.Vendor, signer, now)
+		if readErr != nil {
+			return bill{}, readErr
 		}
+		signer, b.revoked = device, revoked
 	}
 	b.own = slices.Concat(account, signer[:])
 	if b.used = used(b.own, b.limit); b.used >= b.limit || b.revoked {
@@ -124,6 +122,62 @@ func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 		}
 	}
 	return b, err
+}
+
+// billedDevice returns the id under which an unregistered key is billed, and whether the key has lost its allowance.
+// owner is the organisation that is responsible for the key.
+func (s *State) billedDevice(owner ledger.OrgID, key ledger.Hash, now ledger.Millis) (ledger.Hash, bool, error) {
+	k, err := s.keyRecordFor(owner, key)
+	if err != nil {
+		return key, false, err
+	}
+	if k != nil {
+		return k.Device, allRevoked(k), nil // A new key must not give a device a new allowance.
+	}
+	uses, err := s.records.unprovenKey(key)
+	if err != nil {
+		return key, false, err
+	}
+	for _, user := range uses.Users {
+		current, err := s.stillUses(user, key, now)
+		if err != nil || current {
+			return key, false, err
+		}
+	}
+	return key, len(uses.Users) > 0, nil // A key without users belongs to a new device.
+}
+
+// stillUses reports whether an organisation has an unproven key in a device that is not revoked, or in an operator
+// certificate that is neither revoked nor expired. It reads only the newest operator certificate, because a key can
+// have any number of them. A key needs no allowance to revoke the older ones.
+func (s *State) stillUses(user record.KeyUser, key ledger.Hash, now ledger.Millis) (bool, error) {
+	devices := []ledger.Hash{ledger.UnprovenID(user.Owner, key)}
+	if user.Foreign != nil {
+		devices = append(devices, *user.Foreign)
+	}
+	for _, id := range devices {
+		k, err := s.Key(id)
+		if err != nil {
+			return false, err
+		}
+		if k != nil && !allRevoked(k) {
+			return true, nil
+		}
+	}
+	if user.Newest == 0 {
+		return false, nil
+	}
+	cert, err := s.listed(user.Newest)
+	if err != nil {
+		return false, err
+	}
+	return cert.Status != ledger.Revoked && cert.NotAfter >= int64(now/1000), nil
+}
+
+func allRevoked(k *record.Key) bool {
+	return !slices.ContainsFunc(k.Certificates, func(c record.CertificateInfo) bool {
+		return c.Status != ledger.Revoked
+	})
 }
 
 // openBill settles the previous transaction's bill, and starts that of the next before any of its operations is
@@ -219,7 +273,7 @@ func (b *bill) refusal() *reason.Error {
 	who, mebibytes := "the signer, which is one of the", b.limit>>20
 	switch {
 	case b.revoked:
-		return reason.New(reason.AllowanceUsed, "the signer is a revoked device, which has no allowance")
+		return reason.New(reason.AllowanceUsed, "the signer's certificate is no longer valid, so its key has no allowance")
 	case b.shared != nil:
 		who, mebibytes = "the", 2*mebibytes
 	}

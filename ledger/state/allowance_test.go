@@ -349,3 +349,41 @@ func TestRevokedDeviceHasNoAllowance(t *testing.T) {
 		t.Error("the device can repeat its report")
 	}
 }
+
+// TestEndedOperatorCertificateHasNoAllowance checks that a key cannot spend its operator's allowance once its
+// certificate has ended, and that it can still report its compromise.
+func TestEndedOperatorCertificateHasNoAllowance(t *testing.T) {
+	for how, end := range map[string]func(x *operatorChain, index uint64){
+		"expired": func(x *operatorChain, _ uint64) { x.now = x.now.AddDate(0, 0, 8) },
+		"revoked": func(x *operatorChain, index uint64) {
+			x.wantAccepted(x.change("tunnel", on(index, ledger.Revoke, ledger.Cessation)), serviceOne)
+		},
+		"revoked with its device": func(x *operatorChain, _ uint64) {
+			x.wantAccepted(x.change("ACME-1", onKey(ledger.Revoke, ledger.Cessation)), acme)
+		},
+		"revoked in bulk": func(x *operatorChain, _ uint64) {
+			x.wantAccepted(revokeLineKey(x.chain, serviceOne, 0, ledger.PrivilegeWithdrawn), one)
+		},
+	} {
+		t.Run(how, func(t *testing.T) {
+			x := startOperators(t, nil)
+			index := x.mustIssue("ACME-1", "tunnel")
+			logged := func(bodies ...[]byte) bool { return ordered(x.chain, x.tx(bodies, "device/tunnel"))[0] }
+			junk := x.compromise("tunnel", on(index+1000, ledger.Revoke, ledger.Cessation))
+			report := x.compromise("tunnel", onKey(ledger.Revoke, ledger.KeyCompromise))
+			if !logged(junk) {
+				t.Fatal("the key of a good certificate has no allowance")
+			}
+			end(x, index)
+			if logged(junk) || logged(report, junk) {
+				t.Fatal("a refused operation has a log entry")
+			}
+			if !logged(report) || len(accountBytes(x.chain)) > 1 {
+				t.Error("the key cannot report its compromise, or its operator pays for that")
+			}
+			if logged(report) {
+				t.Error("the key can repeat its report")
+			}
+		})
+	}
+}

@@ -397,8 +397,10 @@ func TestAttestedKey(t *testing.T) {
 	x.wantAccepted(x.compromise("ACME-3", onKey(ledger.Revoke, ledger.KeyCompromise)), "device/ACME-3")
 	x.expect("good revoked revoked")
 	x.expectAt("ACME-1", "op-one, in use good: good")
-	x.wantResult(reason.AlreadyRevoked, x.compromise("ACME-3", onKey(ledger.Revoke, ledger.KeyCompromise)),
-		"device/ACME-3")
+	again := x.compromise("ACME-3", onKey(ledger.Revoke, ledger.KeyCompromise))
+	if ordered(x.chain, x.tx([][]byte{again}, "device/ACME-3"))[0] {
+		t.Error("the key can repeat its report")
+	}
 	x.wantResult(reason.KeyBlocklisted, x.request("op-one", "", "ACME-3", nil), serviceOne)
 	x.wantResult(reason.KeyBlocklisted, ledgertest.Publish(x.c.Device("ACME-3", dns, 0)), "acme-cells/line")
 }

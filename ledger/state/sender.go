@@ -66,6 +66,15 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 	return Account{Org: org, Keys: DeviceKeys, Vendor: org}, err
 }
 
+// OrganisationName returns the name of an account's organisation, for messages. It returns "(none)" for the account of
+// the keys for which no single organisation is responsible.
+func (s *State) OrganisationName(id ledger.OrgID) string {
+	if org := s.registry.orgs[id]; org != nil {
+		return org.Name
+	}
+	return "(none)"
+}
+
 // registeredAccount returns the account of the key k, which is the first of the signers.
 func (s *State) registeredAccount(k *record.RegisteredKey, signers []ledger.Hash) Account {
 	keys := [...]KeyKind{

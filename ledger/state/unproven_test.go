@@ -328,7 +328,9 @@ func TestFloodDoesNotShieldCertificates(t *testing.T) {
 	x.wantStatus(ledger.Good, flood[0]) // the report's cost is bounded
 	x.wantAccepted(report, "device/7")
 	x.wantStatus(ledger.Revoked, flood...)
-	x.wantResult(reason.AlreadyRevoked, report, "device/7")
+	if ordered(x.chain, x.tx([][]byte{report}, "device/7"))[0] {
+		t.Error("the report is not finished")
+	}
 }
 
 // TestRivalCannotTakeCertID checks that a copy of a CA's name and serial numbers collides with nothing, because a

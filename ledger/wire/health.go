@@ -72,6 +72,8 @@ type WaitingHealth struct {
 	// Longest is the time in seconds for which the longest-waiting account has had no transaction become final. It is 0
 	// if none waits.
 	Longest float64 `json:"longest_seconds"`
+	// Organisation names the organisation in whose share of the queue that account waits.
+	Organisation string `json:"organisation,omitempty"`
 }
 
 // PostQuantumHealth describes the ML-DSA cosignatures. They do not affect OK, because the ledger works without them.

@@ -3,6 +3,7 @@ package ordertest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -123,7 +124,8 @@ func (a *App) Last() order.Ordered {
 func (a *App) Fit(context.Context) error { return nil }
 
 // Assemble implements order.App.
-func (a *App) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (a *App) Assemble(ctx context.Context, prev order.Ref, view uint64, from order.Source) ([]byte, order.Ref, error) {
+	txs := Take(from)
 	leave, err := a.enter(ctx, "assemble")
 	defer leave()
 	if err != nil {
@@ -328,4 +330,32 @@ func Item(raw []byte) order.Item {
 		panic(err)
 	}
 	return order.Item{ID: p.ID, Raw: raw, Weight: p.Weight()}
+}
+
+// Take returns the transactions of a source's next block, without checking them.
+func Take(from order.Source) (txs [][]byte) {
+	// A source fails only if its check does.
+	items, _ := from(func(it order.Item) (order.Sender, error) { return it.Sender, nil })
+	for _, it := range items {
+		txs = append(txs, it.Raw)
+	}
+	return txs
+}
+
+// Source returns a source whose block has those of the given transactions that pass the check, in the same order.
+func Source(txs ...[]byte) order.Source {
+	return func(check order.Check) (block []order.Item, _ error) {
+		for _, raw := range txs {
+			it := Item(raw)
+			_, err := check(it)
+			if errors.Is(err, order.ErrInvalid) {
+				continue
+			}
+			if err != nil {
+				return nil, err
+			}
+			block = append(block, it)
+		}
+		return block, nil
+	}
 }
