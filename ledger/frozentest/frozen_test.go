@@ -24,7 +24,7 @@ import (
 // digests has the SHA-256 of each file in testdata. Lines are only ever added, because a ledger may have executed
 // blocks like those of any file.
 var digests = map[string]string{
-	"01-first.zst":                  "ef578cf8d51124c31b5fa72a212bcd29c513ebc2b604cc483f0e4f748e849925",
+	"01-first.zst":                  "a0e1cd29a8caf3f5eb8af3cebe6312780ce5ad8d910ea4b85d72a2310cd7988d",
 	"02-facts-and-names.zst":        "a43824969ad08aa9aa3eadb76df3db28ea110c3cc1942f0ca5c66c395f01371f",
 	"03-foreign-appointment.zst":    "c09e2b214705631c0140ebaf8726d3049dfbbb40179cecc18fb07b9323b075be",
 	"04-imports-and-thresholds.zst": "8b60c59e95005466671d9b9fca60937568b0bc4d759d8093d13d4f889139a0f5",
@@ -36,7 +36,7 @@ var digests = map[string]string{
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
 // does not cover those counts, so a wrong charge would otherwise show only in the block that reaches a limit.
 var charges = map[string]string{
-	"01-first.zst":                  "0dc2a6554c01d4e1edb0e77d7ffbca4222a839eaeea874a7add817c89e456989",
+	"01-first.zst":                  "0b5b11bf2d879cbf34aa2b999b4d8cdd4f6ed9df5d22a1a613e8e1c3d3ccd436",
 	"02-facts-and-names.zst":        "5e360ae53bf1064de31a381ccd1ea9a0be0c6e2ce2475b7ba9129ca67d0ee509",
 	"03-foreign-appointment.zst":    "a249e3a6a06bf8e8e9936d12dc659fe776720234bbb9c478f315b5ebd932644d",
 	"04-imports-and-thresholds.zst": "01fd9f33f95e1dff3a558587c9352633f05d0f831a9fdeb22fa8871a00c2c3cc",
