@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -126,40 +125,6 @@ func (a *Application) Check() error {
 		return fmt.Errorf("%q is not a valid name for a member", a.Seat.Replaces)
 	}
 	return nil
-}
-
-// Fingerprint returns the value that an applicant confirms to the members by another route. It covers the name, the
-// whole registration, the namespaces and the member's keys. Each voter computes it from the proposal with [Applicants],
-// so neither a courier nor the proposer can change any of those.
-func (a *Application) Fingerprint() ledger.Hash {
-	covered := Application{Name: a.Name, Organisation: a.Organisation, Namespaces: a.Namespaces}
-	if a.Seat != nil {
-		covered.Seat = &Seat{Keys: a.Seat.Keys}
-	}
-	return ledger.Sum(append([]byte("quorate/applicant/1\n"), ledger.Encode(covered)...))
-}
-
-// Applicants returns the applications in a proposal's operations, with only the fields that their fingerprints cover.
-// A namespace counts for the registration before it. newcomer is the member that the proposal adds, or nil.
-func Applicants(operations []wire.Operation, newcomer *ledger.Member) (out []*Application) {
-	for _, o := range operations {
-		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
-			out = append(out, &Application{Name: org.Name, Organisation: org})
-		}
-		if n := wire.ArgsOf[ledger.Namespace](o); n != nil && len(out) > 0 {
-			last := out[len(out)-1]
-			last.Namespaces = append(last.Namespaces, Claim{Type: n.Type, Value: n.Value})
-		}
-	}
-	if newcomer == nil {
-		return out
-	}
-	i := slices.IndexFunc(out, func(a *Application) bool { return a.Name == newcomer.Name })
-	if i < 0 {
-		i, out = len(out), append(out, &Application{Name: newcomer.Name})
-	}
-	out[i].Seat = &Seat{Keys: newcomer.Keys}
-	return out
 }
 
 // A Basis is the part of a ledger's state on which the proposal of an application depends.
@@ -311,8 +276,7 @@ func (a *Application) operations(
 		id = ledger.RecordID(ledger.ProposalSeed(a.Nonce(), proposer), 0)
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpOrganisation, a.Organisation))
 	} else if id = b.Registered.ID; b.Registered.Roles&ledger.RoleMember == 0 {
-		role := ledger.OrganisationChange{Organisation: id, Roles: new(b.Registered.Roles | ledger.RoleMember)}
-		bodies = append(bodies, ledger.EncodeBody(ledger.OpOrganisationChange, role))
+		bodies = append(bodies, memberRole(b.Registered))
 	}
 	for _, n := range a.Namespaces {
 		namespace := ledger.Namespace{Owner: id, Type: n.Type, Value: n.Value, Evidence: evidence}

@@ -130,7 +130,9 @@ func (s *session) printMembership(w io.Writer, operations []wire.Operation) erro
 				c.Name, c.Proposal)
 		}
 	}
-	printApplicants(w, operations, newcomer)
+	if err := s.printApplicants(w, operations, newcomer); err != nil {
+		return err
+	}
 	if next == nil || len(next.Members) == len(now.Members) && next.Quorum == now.Quorum {
 		return nil
 	}
@@ -140,7 +142,7 @@ func (s *session) printMembership(w io.Writer, operations []wire.Operation) erro
 		delay := *cmp.Or(change.Delay, &usual)
 		fmt.Fprintf(w, "afterwards  a proposal that grants privileges waits for %s\n", cli.Milliseconds(uint64(delay)))
 		if delay != usual {
-			fmt.Fprintf(w, "! the applicant has chosen that delay, in place of %s\n", cli.Milliseconds(uint64(usual)))
+			fmt.Fprintf(w, "! the proposal sets that delay, in place of %s\n", cli.Milliseconds(uint64(usual)))
 		}
 	}
 	return nil
@@ -155,14 +157,43 @@ func warnOfNewKeys(w io.Writer, now, next *ledger.MemberSet) {
 	}
 }
 
-// printApplicants prints the fingerprints that the applicants must confirm. newcomer may be nil.
-func printApplicants(w io.Writer, operations []wire.Operation, newcomer *ledger.Member) {
-	for _, a := range governance.Applicants(operations, newcomer) {
+// printApplicants prints the fingerprints that the applicants must confirm, and marks all that those do not cover.
+// newcomer is the member that the proposal adds, or nil.
+func (s *session) printApplicants(w io.Writer, operations []wire.Operation, newcomer *ledger.Member) error {
+	var basis *governance.Basis
+	if newcomer != nil {
+		var err error
+		basis, err = governance.ReadBasis(s.cmd.Context(), s.client, newcomer.Name)
+		if err != nil {
+			return err
+		}
+	}
+	applicants, uncovered := governance.Applicants(operations, basis)
+	if len(applicants) == 0 {
+		return nil
+	}
+	described, err := s.describeAll(operations)
+	if err != nil {
+		return err
+	}
+	for _, a := range applicants {
 		cli.PrintLine(w, "applicant %s=%x", a.Name, a.Fingerprint())
 		if a.Organisation == nil {
 			cli.PrintLine(w, "! anybody can apply in the name of the registered organisation %s; get the fingerprint from its admins", a.Name)
 		}
 	}
+	if len(applicants) > 1 {
+		cli.PrintLine(w, "! this proposal has %d applicants; each fingerprint covers only one, so confirm them all",
+			len(applicants))
+	}
+	for _, u := range uncovered {
+		if u.Part == "" {
+			cli.PrintLine(w, "! no fingerprint covers operation %d: %s", u.Operation+1, described[u.Operation].Line())
+		} else {
+			cli.PrintLine(w, "! no fingerprint covers %s in operation %d", u.Part, u.Operation+1)
+		}
+	}
+	return nil
 }
 
 // addNextSteps says what follows an approved change of the member set. s.set must be the set before the approval.

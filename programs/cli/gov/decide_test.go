@@ -124,3 +124,36 @@ func TestUpdateInConsortiumProposes(t *testing.T) {
 	run(0, strings.Replace(approve, "KEY", "KEYS/../ca-b/governance.key", 1), "in effect")
 	run(0, "org namespaces", `^dns:lab.example +op-one `)
 }
+
+// TestFailedProposalExitsWithOne lets two proposals grant the same name, so that the second cannot take effect.
+func TestFailedProposalExitsWithOne(t *testing.T) {
+	t.Parallel()
+	run := runner(t, devnettest.Start(t, 2))
+	var indexes []string
+	for _, org := range []string{"op-one", "op-two", "acme-cells"} {
+		out := run(0, "org update --add dns:lab.example --signer KEYS/governance.key --org "+org)
+		indexes = append(indexes, regexp.MustCompile(`Proposal (\d+)`).FindStringSubmatch(out)[1])
+	}
+	const approve = "gov approve --signer KEYS/../ca-b/governance.key "
+	run(0, approve+indexes[0], "^state +in effect")
+	run(1, approve+indexes[1], "^voted ", "^state +failed; .*overlap")
+	run(1, approve+indexes[2]+" --json", `"state": ?"failed"`)
+}
+
+func TestReviewMarksWhatNoFingerprintCovers(t *testing.T) {
+	t.Parallel()
+	run, dir := runner(t, devnettest.Start(t, 1)), t.TempDir()
+	admin := testkit.Must(cli.GenerateKeys("", cli.NewKeyFile{Name: filepath.Join(dir, "admin"), Kind: profile.P256}))
+	review := func(owner string, patterns ...string) string {
+		file := filepath.Join(dir, owner+".json")
+		testkit.Check(t, os.WriteFile(file, []byte(`{"operations": [
+			{"organisation": {"name": "new", "roles": ["vendor"], "admins_needed": 1,
+				"admins": ["`+admin[0].Public+`"]}},
+			{"namespace": {"owner": "`+owner+`", "type": "dns", "value": "new.example"}}]}`), 0o600))
+		return run(0, "gov propose --dry-run --signer KEYS/governance.key "+file, patterns...)
+	}
+	if out := review("new", "^applicant new="); strings.Contains(out, "no fingerprint") {
+		t.Errorf("the review of a plain application has a mark:\n%s", out)
+	}
+	review("op-two", "^! no fingerprint covers operation 2: .*op-two")
+}

@@ -180,7 +180,7 @@ func (s *session) propose(x *draft, approve bool) (*cli.Summary, error) {
 	}
 	_ = cli.ShowSummary(s.out, proposed) // The frame notices an output that fails.
 	voted, err := s.vote(index, ledger.Approve, digest)
-	if err != nil {
+	if err != nil && voted == nil {
 		fmt.Fprintf(s.cmd.ErrOrStderr(),
 			"Proposal %d was submitted, but the vote failed. Retry with quorate gov approve %d.\n", index, index)
 	}

@@ -20,7 +20,9 @@ func newGovVote(verb string, choice ledger.Choice, short string) *cobra.Command 
 
 The command verifies the proposal, prints it with every key that it would register, and then votes. To review the
 proposal first, run "quorate gov show" and pass its digest with --digest. A vote contains the digest, so it cannot count
-for any other proposal. You can change your vote until the proposal is decided.`,
+for any other proposal. You can change your vote until the proposal is decided.
+
+The exit code is 1 if the ledger refuses the vote, or if the vote approves a proposal that then cannot take effect.`,
 		Example: "  quorate gov " + verb +
 			" --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-b/governance.key 10",
 		Args: cobra.ExactArgs(1),
@@ -69,6 +71,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	counts := approves && p.Status.State == ledger.ProposalOpen.String()
 	if counts {
 		err = s.checkConsequences(&end.Notes, proposal.Operations)
+	} else if approves && p.Status.State == ledger.ProposalExpired.String() {
+		s.printConsequences(&end.Notes, proposal.Operations) // The expiry has no proof, so the vote may count.
 	}
 	if end.Print(s.out); err != nil {
 		return nil, err
@@ -94,7 +98,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(end.Operations),
 		"choice": choice.String(), "log_index": at, "status": p.Status}
 	voted := cli.Summarise(result, "voted     %s at log index %d", choice, at)
-	return s.addNextSteps(voted.Add("state     %s%s", stateName(p.Status), stateDetail(p)), p), nil
+	voted.Add("state     %s%s", stateName(p.Status), stateDetail(p))
+	return s.addNextSteps(voted, p), cli.NoIf(p.Status.State == ledger.ProposalFailed.String())
 }
 
 // currentMembers returns the member set that the latest verified block names.
