@@ -56,7 +56,7 @@ func deriveReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]b
 		return nil
 	}
 	tile, _ := tlog.TileAt(tlog.EntriesLevel, anchor.Index/tlog.TileWidth, checkpoint.Size)
-	if raw, err = c.transport.get(ctx, c.tilePath(tile)); err != nil {
+	if raw, err = c.transport.get(WithAnnounced(ctx), c.tilePath(tile)); err != nil {
 		return nil
 	}
 	entries, err := tlog.SplitBundle(raw)

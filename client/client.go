@@ -19,6 +19,8 @@
 // reported by a node. Client implements [record.Reader] and [ledger.Submitter], and the methods of those interfaces
 // return unverified results. A [ledger.ErrNotFound] is unverified too, unless a method says otherwise.
 //
+// State records, contract queries, roles and dry runs come only from the configured nodes; see [WithAnnounced].
+//
 // # Failover and errors
 //
 // The client tries the next node if one is unreachable, silent, busy or behind. Verifying methods also do so if a proof
@@ -139,6 +141,7 @@ func New(cfg Config) (*Client, error) {
 	cfg.Policy = nil // The policy lives in memberState, where SetPolicy replaces it for derived clients too.
 	c := newClient(cfg, &memberState{})
 	c.guarded = guarded
+	c.transport.configured = cfg.Nodes
 	if policy != nil {
 		if err := c.SetPolicy(policy); err != nil {
 			return nil, err
@@ -161,6 +164,7 @@ func (c *Client) with(nodes ...string) *Client {
 	cfg.Nodes = nodes
 	out := newClient(cfg, c.memberState)
 	out.minSize = c.minSize
+	out.transport.configured = c.transport.configured
 	return out
 }
 
@@ -279,7 +283,7 @@ func parseRecords(raw, prefix, after []byte) (records []record.Record, more bool
 // Tile returns a tile of the channel's Merkle tree, unverified. All logs of a channel share the same tiles.
 func (c *Client) Tile(ctx context.Context, t tlog.Tile) (data []byte, err error) {
 	err = c.transport.retryBusy(ctx, tileWait, func() error {
-		data, err = c.transport.get(ctx, c.tilePath(t))
+		data, err = c.transport.get(WithAnnounced(ctx), c.tilePath(t))
 		return err
 	})
 	return data, err

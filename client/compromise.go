@@ -69,6 +69,7 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 // proved reports whether a status proof shows that the key is revoked as compromised. A revoked device gets no log
 // entry for a repeated report, so the node's refusal proves nothing by itself.
 func (of *Compromise) proved(ctx context.Context, c *Client) bool {
+	ctx = WithAnnounced(ctx) // A status proof decides.
 	get, key := record.GetterOf(ctx, c), of.key.KeyID()
 	unproven, _ := record.UnprovenIDs(get, key) // The records only say where to look.
 	for _, id := range append([]ledger.Hash{key}, unproven...) {

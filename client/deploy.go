@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -113,6 +114,15 @@ func (cs Contracts) proposeAndApprove(ctx context.Context, body []byte, keys []l
 	if _, err := cs.operateAll(ctx, [][]byte{vote}, keys...); err != nil {
 		return proposal, fmt.Errorf("approving proposal %d: %w", proposal, err)
 	}
+	page, err := awaitPublished(ctx, cs.c, func() (*wire.ProposalPage, error) {
+		return cs.c.Governance().Proposal(ctx, proposal)
+	})
+	if err != nil {
+		return proposal, fmt.Errorf("reading the outcome of proposal %d: %w", proposal, err)
+	}
+	if page.Status.State == ledger.ProposalFailed.String() {
+		return proposal, reason.New(page.Status.Code, "proposal %d was approved, but could not take effect", proposal)
+	}
 	return proposal, nil
 }
 
@@ -132,6 +142,7 @@ func (cs Contracts) operateAll(ctx context.Context, bodies [][]byte, keys ...led
 
 // Source returns the source text whose parts a deployment names. It checks their hashes.
 func (cs Contracts) Source(ctx context.Context, parts []ledger.Hash) ([]byte, error) {
+	ctx = WithAnnounced(ctx) // The hashes prove the text.
 	return withFailover(cs.c, func() ([]byte, error) {
 		source, err := record.ReadSource(record.GetterOf(ctx, cs.c), parts)
 		if err == nil && source == nil {

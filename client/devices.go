@@ -133,6 +133,7 @@ func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 }
 
 func fetchHeldDevice(ctx context.Context, c *Client, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
+	ctx = WithAnnounced(ctx) // The records only say where to look.
 	id, found, err := record.HeldID(record.GetterOf(ctx, c), key, holder)
 	if err != nil || !found {
 		return nil, err

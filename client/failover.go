@@ -47,7 +47,7 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 func (c *Client) fork() *Client {
 	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize,
 		transport: &transport{cfg: c.cfg, members: c.memberState, nodes: c.transport.nodes.Fork(),
-			urls: c.transport.urls}}
+			urls: c.transport.urls, configured: c.transport.configured}}
 }
 
 // Sources returns a client that starts at each of the nodes. The first is c. Ask them in turn for something that a node

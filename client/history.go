@@ -308,6 +308,7 @@ func (l *VerifiedHistory) Fresh(now time.Time, maxAge time.Duration) error {
 
 // fetchDeviceHash returns the hash of the device that has or had a key, unverified.
 func fetchDeviceHash(ctx context.Context, c *Client, key ledger.Hash) (ledger.Hash, error) {
+	ctx = WithAnnounced(ctx) // The record only says where to look.
 	k, err := keyRecord(record.ReadKey(record.GetterOf(ctx, c), key))
 	if err != nil {
 		return ledger.Hash{}, err

@@ -240,6 +240,7 @@ func (c *Client) BatchKeys(ctx context.Context, id ledger.BatchID) (keys []ledge
 }
 
 func fetchBatchKeys(ctx context.Context, c *Client, id ledger.BatchID) (keys []ledger.Hash, _ error) {
+	ctx = WithAnnounced(ctx) // The records only say where to look.
 	var runs []record.EndorsedRun
 	for rec, err := range c.Records(ctx, record.KindRun, id[:], nil) {
 		if err != nil {

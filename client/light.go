@@ -33,6 +33,7 @@ func (c *Client) AwaitSize(ctx context.Context, size uint64, patience time.Durat
 // QuorumRevocations returns the log indexes of all entries up to an epoch in which a quorum revoked in bulk, oldest
 // first. It verifies the list against hash, which is the epoch's QuorumRevocations.
 func (c *Client) QuorumRevocations(ctx context.Context, hash ledger.Hash) ([]uint64, error) {
+	ctx = WithAnnounced(ctx) // The hash proves the list.
 	return withFailover(c, func() (indexes []uint64, err error) {
 		channel, err := fetchChannelRecord(ctx, c)
 		if err != nil {

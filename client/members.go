@@ -181,6 +181,7 @@ func (ms Members) Links(ctx context.Context) ([]ledger.MemberSetLink, error) {
 
 // links returns the member sets whose record keys are greater than after.
 func (ms Members) links(ctx context.Context, after []byte) ([]ledger.MemberSetLink, error) {
+	ctx = WithAnnounced(ctx) // The members have signed each set.
 	var links []ledger.MemberSetLink
 	for rec, err := range ms.c.Records(ctx, record.KindMemberSet, nil, after) {
 		if err != nil {

@@ -21,7 +21,7 @@ const checkTimeout = 1500 * time.Millisecond
 //
 // A client uses only the nodes in Config.Nodes while they work. If none of them answers a request, or if [Nodes.Check]
 // finds them stale, the client also uses the URLs that the members have announced. It stops doing so at the first Check
-// that succeeds.
+// that succeeds. An answer that could grant access without a proof never comes from those; see [WithAnnounced].
 type Nodes struct{ c *Client }
 
 // Nodes returns the calls that decide which nodes c uses.
@@ -32,6 +32,12 @@ func (c *Client) Nodes() Nodes { return Nodes{c} }
 func (ns Nodes) URLs() []string {
 	all := *ns.c.transport.urls.Load()
 	return slices.Clone(all[:min(len(all), ns.c.transport.nodes.Count())])
+}
+
+// Configured returns those of [Nodes.URLs] that the user has configured. A caller that sends its own requests uses only
+// these for an answer that it cannot verify.
+func (ns Nodes) Configured() []string {
+	return slices.DeleteFunc(ns.URLs(), func(node string) bool { return !ns.c.transport.isConfigured(node) })
 }
 
 // All is like [Client.Each], but also has the announced nodes that are not in use. They come last.

@@ -371,7 +371,8 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 	if err != nil {
 		return nil, err
 	}
-	verdicts, err := p.Client.try(ctx, raw, p.leading()+len(items))
+	// Nobody relies on a certificate that only a dry run has accepted.
+	verdicts, err := p.Client.try(WithAnnounced(ctx), raw, p.leading()+len(items))
 	if err != nil {
 		return p.refused(ctx, items, err)
 	}

@@ -120,6 +120,7 @@ func (reg Registry) Namespaces(ctx context.Context) ([]Namespace, error) {
 // LineKeys lists the registered line keys, and verifies their registrations and bulk revocations. It cannot verify that
 // the list is complete.
 func (reg Registry) LineKeys(ctx context.Context) ([]LineKey, error) {
+	ctx = WithAnnounced(ctx) // A node can only leave something out.
 	return withFailover(reg.c, func() ([]LineKey, error) {
 		var out []LineKey
 		if err := walk(ctx, reg.c, record.KindRegistry, func(id ledger.Hash, r record.RegisteredKey) {
@@ -155,6 +156,7 @@ func (reg Registry) LineKeys(ctx context.Context) ([]LineKey, error) {
 // Authorities lists the registered CA certificates, and verifies each one's latest registration and its bulk
 // revocations. It cannot verify that the list is complete.
 func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
+	ctx = WithAnnounced(ctx) // A node can only leave something out.
 	return withFailover(reg.c, func() ([]Authority, error) {
 		var out []Authority
 		err := walk(ctx, reg.c, record.KindCA, func(id ledger.Hash, r record.CA) {

@@ -33,6 +33,7 @@ func (reg Registry) Organisation(ctx context.Context, name string) (*Registratio
 }
 
 func (reg Registry) organisation(ctx context.Context, name string) (*Registration, error) {
+	ctx = WithAnnounced(ctx) // The records only say where to look.
 	for rec, err := range reg.c.Records(ctx, record.KindOrg, nil, nil) {
 		if err != nil {
 			return nil, err
@@ -87,6 +88,7 @@ func (reg Registry) granted(ctx context.Context, index, decision uint64) ([]wire
 
 // OrganisationOf is like [Registry.Organisation], but finds the organisation by its id.
 func (reg Registry) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Registration, error) {
+	ctx = WithAnnounced(ctx) // The records only say where to look.
 	return withFailover(reg.c, func() (*Registration, error) {
 		for rec, err := range reg.c.Records(ctx, record.KindOrg, id[:], nil) {
 			if err != nil {
@@ -104,10 +106,24 @@ func (reg Registry) OrganisationOf(ctx context.Context, id ledger.OrgID) (*Regis
 
 // Key returns the record of the key with the given id, and checks that the public key matches the id. It
 // verifies the owner of an admin, line or CA key against the registration, and the owner of a governance key against
-// the current member set. For other keys, the role and owner are unverified. It returns [ledger.ErrNotFound] if the
-// nodes do not know the key.
+// the current member set. It also verifies a line key's terms. For other keys, the role and owner are reported by a
+// configured node. It returns [ledger.ErrNotFound] if the nodes do not know the key.
 func (reg Registry) Key(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
-	return withFailover(reg.c, func() (*record.RegisteredKey, error) { return reg.key(ctx, id) })
+	return withFailover(reg.c, func() (*record.RegisteredKey, error) {
+		k, err := reg.key(WithAnnounced(ctx), id)
+		if err != nil {
+			return nil, err
+		}
+		switch k.Role {
+		case record.KeyRoleAdmin, record.KeyRoleLine, record.KeyRoleCA, record.KeyRoleGovernance:
+			return k, nil
+		}
+		k, err = reg.key(ctx, id)
+		if errors.Is(err, errNotConfigured) { // The next announced node may have a proof.
+			return nil, untrusted("the owner of key %x: %v", id, err)
+		}
+		return k, err
+	})
 }
 
 func (reg Registry) key(ctx context.Context, id ledger.Hash) (*record.RegisteredKey, error) {
@@ -167,7 +183,8 @@ func registersKey(o wire.Operation, k *record.RegisteredKey) bool {
 	isKey := func(spki []byte) bool { return bytes.Equal(spki, k.SPKI) }
 	switch a := o.Args().(type) {
 	case *ledger.LineKey:
-		return k.Role == record.KeyRoleLine && a.Owner == k.Owner && isKey(a.SPKI)
+		return k.Role == record.KeyRoleLine && a.Owner == k.Owner && isKey(a.SPKI) && k.Line != nil &&
+			bytes.Equal(ledger.Encode(a), ledger.Encode(k.Line))
 	case *ledger.Organisation:
 		return k.Role == record.KeyRoleAdmin && o.ID == k.Owner.String() && slices.ContainsFunc(a.AdminKeys, isKey)
 	case *ledger.OrganisationChange:

@@ -28,6 +28,9 @@ type transport struct {
 	nodes   *failover.Nodes
 	urls    *atomic.Pointer[[]string] // the configured nodes and then the announced ones; forks share it
 	doubts  atomic.Int64              // calls that are looking for a better answer than one that failed verification
+
+	// configured has the nodes that the user gave to New. In a derived client, cfg.Nodes may have announced ones.
+	configured []string
 }
 
 // A request is an HTTP request that any node can answer.
@@ -65,7 +68,7 @@ func (t *transport) post(ctx context.Context, path string, body []byte) ([]byte,
 // ask sends a request to the nodes by the rule of package failover, until one succeeds or rejects it conclusively. It
 // tries the next node after a network error, a 5xx or 429 status, or "not found", because a node may be a block behind.
 // The next request starts with the node that answered, so that the client reads its own writes. If no
-// configured node is running, ask goes on to the announced ones.
+// configured node is running, ask goes on to the announced ones, as far as reachOf allows.
 func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 	var failure, notAllowed error
 	count := t.nodes.Count()
@@ -77,10 +80,13 @@ func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 			a.Err = r.check(a.Value)
 		}
 		if a.Err == nil {
-			t.nodes.Prefer(a.Node)
+			// A configured node that had no rival may be stale, so it must not take the other requests back.
+			if !errors.Is(notAllowed, errNotConfigured) {
+				t.nodes.Prefer(a.Node)
+			}
 			return a.Value, nil
 		}
-		if errors.Is(a.Err, ErrNotAllowed) {
+		if errors.Is(a.Err, ErrNotAllowed) || errors.Is(a.Err, errNotConfigured) {
 			notAllowed = a.Err
 		}
 		if failure = moreInformative(failure, a.Err); a.Alone && conclusive(failure) {
@@ -96,7 +102,7 @@ func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 	return nil, orNoNode(withNotAllowed(failure, notAllowed))
 }
 
-// withNotAllowed adds notAllowed to a failure, unless it is nil, because it says how to allow the address.
+// withNotAllowed adds notAllowed to a failure, unless it is nil, because it says how to get another node.
 func withNotAllowed(failure, notAllowed error) error {
 	if notAllowed == nil || notAllowed == failure {
 		return failure
@@ -129,8 +135,8 @@ func (t *transport) prepare(ctx context.Context, takes time.Duration) time.Durat
 	return takes
 }
 
-// send sends a request to one node.
-func (t *transport) send(ctx context.Context, node string, r request) ([]byte, error) {
+// exchange is the part of send that uses the network.
+func (t *transport) exchange(ctx context.Context, node string, r request) ([]byte, error) {
 	attested := challenge(ctx, &r)
 	req, err := http.NewRequestWithContext(ctx, r.method, node+r.path, bytes.NewReader(r.body))
 	if err != nil {
@@ -194,10 +200,10 @@ func moreInformative(earlier, later error) error {
 }
 
 // errorRank ranks errors. From highest to lowest they are: a conclusive rejection, not found, busy, any other reason
-// code, no response, and an unknown channel or an address that is not allowed.
+// code, no response, and an unknown channel or a node that the client may not use.
 func errorRank(err error) int {
 	switch code, ok := reason.CodeOf(err); {
-	case errors.Is(err, ErrNotAllowed):
+	case errors.Is(err, ErrNotAllowed), errors.Is(err, errNotConfigured):
 		return 0
 	case !ok:
 		return 1

@@ -46,6 +46,7 @@ type Found struct {
 }
 
 func findCertificate(ctx context.Context, c *Client, der []byte) (*Found, error) {
+	ctx = WithAnnounced(ctx) // The records only say where to look.
 	cert, err := profile.Read(der)
 	if err != nil {
 		return nil, err

@@ -128,6 +128,7 @@ func (s *Service) zones(ctx context.Context, moment time.Time) ([]zones, error) 
 }
 
 func (s *Service) readZones(ctx context.Context, source *client.Client) (zones, error) {
+	ctx = client.WithAnnounced(ctx) // The ledger checks the names again before a certificate is handed out.
 	authorities, err := source.Registry().Authorities(ctx)
 	if err != nil {
 		return zones{}, err

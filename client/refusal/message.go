@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
@@ -87,6 +88,7 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 
 // usage returns today's usage of a line key or organisation as a node reports it, or nil if no node answers.
 func (x *Explainer) usage(ctx context.Context, id []byte) *record.Usage {
+	ctx = client.WithAnnounced(ctx) // The record only explains a refusal.
 	u := new(record.Usage)
 	for rec, err := range x.publisher.Client.Records(ctx, record.KindUsage, id, nil) {
 		if err != nil || slices.Equal(rec.Key, id) && ledger.Decode(rec.Value, u) != nil {

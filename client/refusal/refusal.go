@@ -98,6 +98,7 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 
 // load reads the registrations once. It drops errors, because without the registrations there are only fewer details.
 func (x *Explainer) load(ctx context.Context) {
+	ctx = client.WithAnnounced(ctx) // The registrations only explain a refusal.
 	x.once.Do(func() {
 		p := x.publisher
 		if p.CA != nil {

@@ -113,6 +113,7 @@ func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 // askEach reads the trail's value from one node after another. Nothing proves that a value does not exist, so askEach
 // returns nil without an error only if no node has the value, and either all nodes or f+1 members say so.
 func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.Value, error) {
+	ctx = client.WithAnnounced(ctx) // One announced node cannot establish an absence here.
 	var absent client.Witnesses
 	var failure error
 	for _, node := range nodes.Each() {

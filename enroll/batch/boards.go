@@ -173,6 +173,7 @@ func (b *Boards) add(next board) {
 }
 
 func (b *Boards) registration(ctx context.Context, issuer []byte) (record.CA, error) {
+	ctx = client.WithAnnounced(ctx) // Add does not rely on the record.
 	registration, known := b.cas[string(issuer)]
 	if known {
 		return registration, nil

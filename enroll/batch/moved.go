@@ -26,6 +26,7 @@ func movedNonce(old ledger.BatchID) [16]byte {
 // Any line key can copy a nonce, so the batches of other organisations do not count. Within the organisation, the
 // move's batch is the first, because the move generates the organisation's first line keys.
 func Resolve(ctx context.Context, c *client.Client, owner ledger.OrgID, id ledger.BatchID) (ledger.BatchID, error) {
+	ctx = client.WithAnnounced(ctx) // Only a batch with this lot's nonce can be the result.
 	var own record.Batch
 	if known, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &own); err != nil ||
 		known && own.Owner == owner {

@@ -117,6 +117,7 @@ func Revoked(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, er
 }
 
 func revokedAt(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, error) {
+	ctx = client.WithAnnounced(ctx) // The record only says where to look.
 	var b record.Batch
 	if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &b); err != nil || b.BulkRevocations == nil {
 		return false, err

@@ -59,6 +59,7 @@ func overQuota(c reason.Code) bool { return c == reason.QuotaDay || c == reason.
 type quotas []Quota
 
 func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now time.Time) (quotas, error) {
+	ctx = client.WithAnnounced(ctx) // The ledger enforces the quotas.
 	v, err := c.Registry().EndorsingKey(ctx, line)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.BatchSignerUnknown, "key %x", line)
@@ -77,6 +78,7 @@ func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now tim
 }
 
 func readOwnerQuotas(ctx context.Context, c *client.Client, owner ledger.OrgID, now time.Time) (quotas, error) {
+	ctx = client.WithAnnounced(ctx) // The ledger enforces the quotas.
 	var org record.Org
 	if _, err := record.GetterOf(ctx, c).Into(record.KindOrg, owner[:], &org); err != nil {
 		return nil, fmt.Errorf("reading the quotas: %w", err)

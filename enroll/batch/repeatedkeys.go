@@ -43,7 +43,7 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 			known, ok := cas.Load(string(s.CA))
 			ca, _ := known.(record.CA)
 			if c != nil && !ok {
-				if ca, err = s.registration(ctx, c); err != nil {
+				if ca, err = s.registration(client.WithAnnounced(ctx), c); err != nil {
 					return nil, err
 				}
 				cas.Store(string(s.CA), ca)

@@ -181,6 +181,7 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 // loadApproval prepares the upload of a batch that the admins have approved as a rework. It does nothing for other
 // batches.
 func (u *upload) loadApproval(ctx context.Context) (err error) {
+	ctx = client.WithAnnounced(ctx) // The ledger makes the same check.
 	var b record.Batch
 	id := u.f.ID()
 	if _, err := record.GetterOf(ctx, u.Client).Into(record.KindBatch, id[:], &b); err != nil || b.Rework == nil {
@@ -200,7 +201,7 @@ func (u *upload) rekeys(ctx context.Context, p extent, s *slice) ([][]byte, erro
 	if u.paths == nil {
 		return bodies, nil
 	}
-	devices, err := s.replaced(ctx, u.Client, u.owner)
+	devices, err := s.replaced(client.WithAnnounced(ctx), u.Client, u.owner) // The ledger checks each rekey.
 	_, paths := s.tree()
 	above, id, ca := u.paths[slices.Index(u.f.extents, p)], u.f.ID(), s.caID()
 	for i, d := range devices {

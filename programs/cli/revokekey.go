@@ -34,6 +34,7 @@ func (w KeyRevocationResult) Took() bool {
 
 // describeRekeyed is like [DescribeNewKey], but takes a key id, and looks at the key's unproven records too.
 func describeRekeyed(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
+	ctx = client.WithAnnounced(ctx) // The records only say where to look.
 	get := record.GetterOf(ctx, c)
 	records, err := record.UnprovenIDs(get, key)
 	if proven, failed := record.ReadKey(get, key); proven != nil || failed != nil || err != nil || len(records) == 0 {

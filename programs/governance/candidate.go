@@ -23,6 +23,7 @@ type Candidate struct {
 
 // NewestCandidate returns the candidate of the newest admission, which may have ended, or nil.
 func NewestCandidate(ctx context.Context, c *client.Client, now time.Time) (*Candidate, error) {
+	ctx = client.WithAnnounced(ctx) // The result is only displayed.
 	a, err := c.Admission(ctx)
 	if a == nil || err != nil {
 		return nil, err

@@ -37,7 +37,8 @@ func MarkSuperseded(p *wire.ProposalPage, now *ledger.MemberSet) {
 // [MarkSuperseded]. An error ends it.
 func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) iter.Seq2[*wire.ProposalPage, error] {
 	return func(yield func(*wire.ProposalPage, error) bool) {
-		members, _, err := c.Members().Latest(ctx)
+		// The member set is verified.
+		members, _, err := c.Members().Latest(client.WithAnnounced(ctx))
 		if err != nil {
 			yield(nil, err)
 			return

@@ -66,6 +66,9 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 	if err := f.checkBefore(ctx, c); err != nil {
 		return nil, err
 	}
+	if !slices.ContainsFunc(f.Operations, dependsOnAdmins) {
+		ctx = client.WithAnnounced(ctx) // The names are verified, and the ledger checks the signers.
+	}
 	keys, devices := f.references()
 	d, err := LookUpKeys(ctx, c, keys)
 	if err != nil {
@@ -89,6 +92,16 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 		return nil, err
 	}
 	return d, d.verify(f)
+}
+
+// dependsOnAdmins reports whether the review of an operation needs the current admin keys, which have no proof. For
+// example, a publication brings a stopped device back only if admins sign it.
+func dependsOnAdmins(op any) bool {
+	switch op.(type) {
+	case *ledger.Publish, *ledger.OrganisationChange:
+		return true
+	}
+	return false
 }
 
 // lookUpDevices adds devices. It drops their certificates, which would take gigabytes for a million of them.

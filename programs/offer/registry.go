@@ -18,6 +18,12 @@ type Registry struct {
 	Orgs   map[ledger.OrgID]*client.Organisation // cached by Organisations
 }
 
+// WithAnnounced returns a registry that may also ask the announced nodes; see [client.WithAnnounced]. It has its own
+// cache, so that their answers do not reach the users of h.
+func (h *Registry) WithAnnounced() *Registry {
+	return &Registry{Ctx: client.WithAnnounced(h.Ctx), Client: h.Client}
+}
+
 // Organisations returns all organisations by id. It fetches them on the first call.
 func (h *Registry) Organisations() (map[ledger.OrgID]*client.Organisation, error) {
 	if h.Orgs != nil {

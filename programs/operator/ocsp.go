@@ -128,6 +128,9 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 		o.state.Store(state)
 	}
 	for a := range failover.Ask(r.Context(), state, 0, func(ctx context.Context, node int) (relayed, error) {
+		if q == nil && len(nodes[node].Nodes().Configured()) == 0 {
+			return relayed{}, errors.New("the service cannot check an announced node's answer about another issuer")
+		}
 		ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 		defer cancel()
 		return askOCSP(r.WithContext(ctx), nodes[node], body)

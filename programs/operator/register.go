@@ -43,6 +43,7 @@ type registrar struct {
 func registrarAt(
 	ctx context.Context, c *client.Client, name string, admins Admins, now func() time.Time,
 ) (*registrar, error) {
+	ctx = client.WithAnnounced(ctx) // The id is verified, and the ledger checks the roles and the admins.
 	orgs, err := c.Registry().Organisations(ctx)
 	if err != nil {
 		return nil, err
@@ -81,7 +82,7 @@ func RegisterAt(ctx context.Context, c *client.Client, cfg *Config, admins Admin
 	if err := cmp.Or(chainErr, caErr, err); err != nil {
 		return input.Usage(err)
 	}
-	namespaces, err := r.client.Registry().Namespaces(ctx)
+	domain, err := readHomeDomain(ctx, r.client, r.org.ID, "")
 	if err == nil {
 		err = r.register(ctx, &ledger.CA{Certificate: chain[0].Raw, Coverage: ledger.AllDomains}, caKey, serviceKey)
 	}
@@ -89,8 +90,26 @@ func RegisterAt(ctx context.Context, c *client.Client, cfg *Config, admins Admin
 		return err
 	}
 	cfg.Organisation.ID = r.org.ID.String()
-	cfg.CA.HomeDomain = cmp.Or(cfg.CA.HomeDomain, homeDomain(namespaces, r.org.ID))
+	cfg.CA.HomeDomain = cmp.Or(cfg.CA.HomeDomain, domain)
 	return nil
+}
+
+// readHomeDomain returns an operator's home domain. While no configured node answers, it keeps the known one. If that
+// is empty, it asks the announced nodes, and counts only a PLMN whose verified registration names the operator.
+func readHomeDomain(ctx context.Context, c *client.Client, operator ledger.OrgID, known string) (string, error) {
+	all, err := c.Registry().Namespaces(ctx)
+	if !errors.Is(err, client.ErrNoNode) {
+		return homeDomain(all, operator), err
+	}
+	if known != "" {
+		return known, nil
+	}
+	all, err = c.Registry().Namespaces(client.WithAnnounced(ctx))
+	if err != nil {
+		return "", err
+	}
+	all = slices.DeleteFunc(all, func(n client.Namespace) bool { return n.Changed })
+	return homeDomain(all, operator), nil
 }
 
 // homeDomain returns the 5G home network domain of the PLMN that an operator has had longest, or "" if it has none.

@@ -144,6 +144,7 @@ func askStatus(
 func readStatus(
 	ctx context.Context, node *client.Client, id, issuer ledger.Hash, contracts []string, now time.Time,
 ) (*ledgerStatus, error) {
+	ctx = client.WithAnnounced(ctx) // The status only feeds probes and metrics.
 	get, key, org := record.GetterOf(ctx, node), new(record.RegisteredKey), new(record.Org)
 	if _, err := get.Into(record.KindRegistry, id[:], key); err != nil || key.Line == nil {
 		return &ledgerStatus{faults: map[string]error{keyCheck: errors.New("the service key is not registered")}}, err
@@ -189,11 +190,12 @@ func (s *Service) followHomeDomain(ca *issuingCAs) {
 	s.Go(func(ctx context.Context) {
 		const what = "read the operator's PLMNs"
 		daemon.Watch(ctx, s.Log, what, time.Minute, s.Env.Changes, func(ctx context.Context) error {
-			all, err := s.Env.Ledger.Registry().Namespaces(ctx)
-			if err == nil {
-				ca.homeDomain.Store(homeDomain(all, s.Env.Organisation.ID))
+			domain, err := readHomeDomain(ctx, s.Env.Ledger, s.Env.Organisation.ID, ca.homeDomain.Load().(string))
+			if err != nil {
+				return err
 			}
-			return err
+			ca.homeDomain.Store(domain)
+			return nil
 		})
 	})
 }

@@ -155,6 +155,7 @@ func publicHalf(path string) ([]byte, error) {
 
 // registeredKeys returns those of the keys that the ledger knows, with their records.
 func registeredKeys(ctx context.Context, c *client.Client, found []Key) (keys []Key, _ error) {
+	ctx = client.WithAnnounced(ctx) // The records only select the pages, and the ledger checks each signer.
 	get := record.GetterOf(ctx, c)
 	for _, k := range found {
 		known, err := get.Into(record.KindRegistry, k.ID[:], &k.RegisteredKey)

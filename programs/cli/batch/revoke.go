@@ -197,7 +197,7 @@ func (x *recalling) connect() error {
 		}
 		return err
 	}
-	org, err := x.session.Organisation(x.organisation)
+	org, err := x.session.WithAnnounced().Organisation(x.organisation) // The id is verified.
 	if err == nil {
 		x.owner = org.ID
 		return nil
@@ -341,7 +341,7 @@ func (x *recalling) prepareBulk(ids []ledger.BatchID) [][]byte {
 	for _, id := range ids {
 		revocation := ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: x.why}
 		if s.WillAsk() {
-			cli.PrintLines(x.report.cmd.ErrOrStderr(), s.Losses(&revocation))
+			cli.PrintLines(x.report.cmd.ErrOrStderr(), s.WithAnnounced().Losses(&revocation))
 		}
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpBulkRevocation, revocation))
 		names = append(names, id.String())

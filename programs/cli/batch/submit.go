@@ -88,7 +88,7 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 	if err != nil {
 		return err
 	}
-	owner, err := session.Organisation(f.Organisation())
+	owner, err := session.WithAnnounced().Organisation(f.Organisation()) // The id is verified.
 	if err != nil {
 		return err
 	}

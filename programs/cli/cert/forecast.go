@@ -83,7 +83,9 @@ func (s *submission) findOwner(ctx context.Context) error {
 		id = s.p.Countersigners[0].KeyID()
 	} else if s.p.CA != nil { // The signer may be the device.
 		var issuer record.CA
-		if _, err := record.GetterOf(ctx, s.p.Client).Into(record.KindCA, s.p.CA[:], &issuer); err != nil {
+		// Without countersigners, the owner only improves the forecast.
+		get := record.GetterOf(client.WithAnnounced(ctx), s.p.Client)
+		if _, err := get.Into(record.KindCA, s.p.CA[:], &issuer); err != nil {
 			return err
 		}
 		id = issuer.Key

@@ -214,6 +214,7 @@ func (s *submission) explainUnregistered(err error) error {
 func issuedBy(
 	ctx context.Context, c *client.Client, issuer, signer string, key ledger.Signer, files []string,
 ) (*ledger.Hash, error) {
+	ctx = client.WithAnnounced(ctx) // The ledger makes the same check.
 	if info, err := os.Stat(files[0]); len(files) == 1 && err == nil && info.Mode().IsRegular() {
 		if cert, id, err := ReadIssued(issuer, files[0]); err == nil && ledger.Sum(cert.SPKI) == key.KeyID() {
 			return id, nil // The certificate's own key signs, so no node needs to be asked about it.

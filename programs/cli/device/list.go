@@ -71,9 +71,17 @@ The command prints one page. If there are more, it prints the value of --before-
 		} {
 			query.Set(name, flags.Lookup(name).Value.String())
 		}
+		nodes := c.Nodes().URLs()
+		if *out != "" { // A recall can take its serials from the file, so no announced node may write it.
+			nodes = c.Nodes().Configured()
+		}
 		fetch := func(query url.Values) (*console.Inventory, error) {
-			return fetchInventory(cmd.Context(), c.HTTP(), c.Nodes().URLs(),
-				console.InventoryPath(c.Name())+"?"+query.Encode())
+			path := console.InventoryPath(c.Name()) + "?" + query.Encode()
+			page, err := fetchInventory(cmd.Context(), c.HTTP(), nodes, path)
+			if err != nil && len(nodes) < len(c.Nodes().URLs()) {
+				return nil, fmt.Errorf("%w: %w; only a configured node may write --out, so name a running one that you trust with --node", client.ErrNoNode, err)
+			}
+			return page, err
 		}
 		switch {
 		case *out != "" && *byBatch:

@@ -54,7 +54,8 @@ Read "A block crashes the nodes" in docs/guides/member/operations.md first.`,
 }
 
 func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) {
-	set, _, err := s.Client.Members().Latest(s.Ctx)
+	// The member set is verified.
+	set, _, err := s.Client.Members().Latest(client.WithAnnounced(s.Ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +64,7 @@ func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) 
 	}
 	halt := &f.named
 	if halt.Block == "" {
-		if halt, err = offer.CommonHalt(healthReports(f.Cmd, s.Client)); err != nil {
+		if halt, err = reportedHalt(f.Cmd, s.Client); err != nil {
 			return nil, err
 		}
 	}
@@ -103,18 +104,31 @@ func (f *refuseFlags) chooseSigners(s *signing.Session, set *ledger.MemberSet) e
 	return nil
 }
 
-// healthReports returns the health reports of the nodes that answer, and warns about the others. It asks the announced
-// nodes too, because any member may have executed the block.
-func healthReports(cmd *cobra.Command, c *client.Client) (out []wire.Health) {
+// reportedHalt returns the halt that the nodes report, and warns about those that do not answer. It asks the announced
+// nodes too, because any member may have executed the block. They can only object, because the halt names the
+// transactions whose signers will be quarantined.
+func reportedHalt(cmd *cobra.Command, c *client.Client) (*wire.Halt, error) {
+	var reports []wire.Health
+	confirmed := false
 	for _, node := range c.Nodes().All() {
 		page, err := cli.FetchHealth(cmd.Context(), c.HTTP(), node.Nodes().URLs()[0], "/"+url.PathEscape(c.Name()))
 		if err != nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "! %v; ask that member whether its node has executed the block", err)
 			continue
 		}
-		out = append(out, *page)
+		reports = append(reports, *page)
+		if page.Halted != nil && len(node.Nodes().Configured()) > 0 {
+			confirmed = true
+		}
 	}
-	return out
+	halt, err := offer.CommonHalt(reports)
+	if err != nil {
+		return nil, err
+	}
+	if !confirmed {
+		return nil, fmt.Errorf("only nodes that you have not configured report a halt at height %d; name a halted node that you trust with --node", halt.Height)
+	}
+	return halt, nil
 }
 
 // A shownQuarantine is a row of "quorate gov quarantined".

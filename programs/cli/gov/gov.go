@@ -84,7 +84,8 @@ func newGovShow() *cobra.Command {
 		Short: "Show a proposal with its keys, votes and state",
 		Long: `Show the proposal at a log index, every key that it would register, each member's latest vote and the
 proposal's state. Before you approve an application, compare the line "applicant" with the fingerprint that the
-applicant gave you. It covers all its keys. For any other key, compare the key id with the one from its owner.
+applicant gave you. It covers all that the applicant gets, and a warning names anything else in the proposal. For any
+other key, compare the key id with the one from its owner.
 
 The proposal, the votes and the decision are verified against the log. The node reports, unverified, that there are no
 later votes, and whether an approved proposal is waiting, in effect or has failed. The JSON output includes the
@@ -164,11 +165,13 @@ it would change a member set that has been replaced since. Its proposer can then
 	cmd.Flags().BoolVar(&all, "all", false,
 		"include proposals that are in effect, rejected, failed, expired or withdrawn")
 	return withSession(cmd, func(s *session, _ []string) ([]listedProposal, error) {
-		if err := s.loadMembers(); err != nil {
+		set, err := s.currentMembers()
+		if err != nil {
 			return nil, err
 		}
+		s.set = set
 		rows := []listedProposal{}
-		err := governance.EachProposal(cmd.Context(), s.client, all, func(page *wire.ProposalPage) {
+		err = governance.EachProposal(cmd.Context(), s.client, all, func(page *wire.ProposalPage) {
 			p := page.Row()
 			rows = append(rows, listedProposal{p, s.proposer(p.Member, p.By)})
 		})

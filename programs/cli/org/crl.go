@@ -90,7 +90,8 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 	if err != nil {
 		return err
 	}
-	switch registered, err := nodes.Registry().EndorsingCA(ctx, ledger.Sum(issuer.Raw)); {
+	// This only catches a mistaken command line. The CRL's entries are verified.
+	switch registered, err := nodes.Registry().EndorsingCA(client.WithAnnounced(ctx), ledger.Sum(issuer.Raw)); {
 	case errors.Is(err, ledger.ErrNotFound):
 		return reason.New(reason.CANotUsable, "%s is not registered; run quorate org ca register first", file)
 	case err != nil:

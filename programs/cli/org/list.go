@@ -38,7 +38,8 @@ func listCommand(cmd *cobra.Command, headers []string, list func(*selection) ([]
 	org := cmd.Flags().String("org", "", "list only the entries of this organisation, given by its short name or id")
 	return cli.Query(cmd,
 		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (items []row, err error) {
-			l := &selection{Registry: offer.Registry{Ctx: cmd.Context(), Client: c}, now: time.Now()}
+			ctx := client.WithAnnounced(cmd.Context()) // The result is only displayed.
+			l := &selection{Registry: offer.Registry{Ctx: ctx, Client: c}, now: time.Now()}
 			if _, err = l.Organisations(); err == nil && *org != "" {
 				l.only, err = l.Organisation(*org)
 			}

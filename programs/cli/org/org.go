@@ -159,7 +159,7 @@ suspend the organisation until the members reactivate it. The revocations cannot
 sign, or the governance keys of a quorum of members.`,
 		Example: "  quorate org revoke --from-index 120 --signer admin-1.key --signer admin-2.key acme-cells",
 	}, ledger.ScopeOrganisation, func(h *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
-		o, err := h.Organisation(name)
+		o, err := h.WithAnnounced().Organisation(name) // The id is verified.
 		if err != nil {
 			return nil, nil, err
 		}

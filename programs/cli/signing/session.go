@@ -146,7 +146,7 @@ func (s *Session) cosigner(name string) (ledger.Hash, error) {
 	if err != nil {
 		return input.KeyNamed(name)
 	}
-	o, err := s.Organisation(org)
+	o, err := s.WithAnnounced().Organisation(org) // The ledger checks the signers.
 	if err != nil {
 		return ledger.Hash{}, err
 	}
@@ -296,7 +296,7 @@ func (s *Session) Shortfall(code reason.Code, parties ...ledger.OrgID) string {
 	}, code) {
 		return ""
 	}
-	d, err := offer.LookUpKeys(s.Ctx, s.Client, nil)
+	d, err := offer.LookUpKeys(client.WithAnnounced(s.Ctx), s.Client, nil)
 	if err != nil {
 		return "" // The refusal is still reported, with its general sentence.
 	}
@@ -311,7 +311,7 @@ func (s *Session) Shortfall(code reason.Code, parties ...ledger.OrgID) string {
 
 // Terms returns the terms of a new offer, which include the keys that must sign it.
 func (s *Session) Terms(mode ledger.Mode, parties ...ledger.OrgID) (t offer.Terms, err error) {
-	d, err := offer.LookUpKeys(s.Ctx, s.Client, s.named())
+	d, err := offer.LookUpKeys(client.WithAnnounced(s.Ctx), s.Client, s.named())
 	if err != nil {
 		return t, err
 	}
@@ -381,7 +381,7 @@ func (s *Session) SaveOffer(terms offer.Terms, transactions [][][]byte) error {
 
 // PrintOffer reports that the --offer file was written with the given terms, and says what to do next.
 func (s *Session) PrintOffer(t offer.Terms) error {
-	d, err := offer.LookUpKeys(s.Ctx, s.Client, t.Signers)
+	d, err := offer.LookUpKeys(client.WithAnnounced(s.Ctx), s.Client, t.Signers)
 	if err != nil {
 		return err
 	}
@@ -402,7 +402,7 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 // shows what it would revoke.
 func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (*cli.Summary, error) {
 	if s.WillAsk() {
-		cli.PrintLines(s.cmd.ErrOrStderr(), s.Losses(&c))
+		cli.PrintLines(s.cmd.ErrOrStderr(), s.WithAnnounced().Losses(&c))
 	}
 	s.Ask("This disables the %s %s. The revocations cannot be undone.",
 		c.Scope, cmp.Or(s.orgName(c), hex.EncodeToString(c.Target)))
@@ -428,5 +428,7 @@ func (s *Session) orgName(c ledger.BulkRevocation) string {
 	if c.Scope != ledger.ScopeOrganisation {
 		return ""
 	}
-	return s.Name(ledger.OrgID(c.Target))
+	names := s.WithAnnounced()
+	_, _ = names.Organisations() // After a failure, the id stands for the name.
+	return names.Name(ledger.OrgID(c.Target))
 }

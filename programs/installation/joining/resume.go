@@ -153,7 +153,8 @@ func (r *resumption) open() error {
 	if err := r.connect(saved); err != nil {
 		return err
 	}
-	if r.basis, err = governance.ReadBasis(r.ctx, r.client, r.Application.Name); err != nil {
+	// The proposer builds the operations again, from its own node's records.
+	if r.basis, err = governance.ReadBasis(client.WithAnnounced(r.ctx), r.client, r.Application.Name); err != nil {
 		return err
 	}
 	r.Members, r.nodes = r.basis.Members, r.ledger.Nodes
@@ -194,7 +195,8 @@ func (r *resumption) findStage() error {
 		r.Stage = Registered
 		return nil
 	}
-	admission, err := r.client.Admission(r.ctx)
+	// The node checks its admission in its own copy of the log.
+	admission, err := r.client.Admission(client.WithAnnounced(r.ctx))
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/numbers"
@@ -24,8 +25,9 @@ func (c *Component) mountNumbers(env *component.Env) {
 		const what = "record the number ranges"
 		daemon.Watch(ctx, env.Logger, what, time.Minute, env.Changes, func(ctx context.Context) error {
 			defer tried.Store(true)
-			namespaces, err1 := env.Ledger.Registry().Namespaces(ctx)
-			organisations, err2 := env.Ledger.Registry().Organisations(ctx)
+			// The contract checks each range's holder.
+			namespaces, err1 := env.Ledger.Registry().Namespaces(client.WithAnnounced(ctx))
+			organisations, err2 := env.Ledger.Registry().Organisations(client.WithAnnounced(ctx))
 			if err := cmp.Or(err1, err2, c.Ledger.Refresh(ctx)); err != nil {
 				return err
 			}

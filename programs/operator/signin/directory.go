@@ -34,6 +34,7 @@ type directory struct {
 	ready atomic.Bool              // whether a Sync has succeeded
 
 	legalNames atomic.Pointer[map[string]string] // by short name; nil before the first Sync
+	confirmed  atomic.Pointer[map[string]string] // the last such map from a configured node, or nil
 
 	decoded sync.Map // from an operator's name to its latest *decoded
 }
@@ -116,7 +117,7 @@ func (d *directory) Sync(ctx context.Context, self oidc.Operator) error {
 	if err := d.ledger.Refresh(ctx); err != nil {
 		return err
 	}
-	legalNames, err := registry.LegalNames(ctx, d.caller.Client)
+	legalNames, err := d.activeOperators(ctx, self.Name)
 	if err != nil {
 		return err
 	}
@@ -131,6 +132,33 @@ func (d *directory) Sync(ctx context.Context, self oidc.Operator) error {
 	}
 	d.ready.Store(true)
 	return nil
+}
+
+// activeOperators returns the legal names of the active operators, by short name. An organisation's roles and state
+// have no proof. So while no configured node answers, an announced one can remove other operators, but add none.
+func (d *directory) activeOperators(ctx context.Context, self string) (map[string]string, error) {
+	names, err := registry.LegalNames(ctx, d.caller.Client)
+	if err == nil {
+		d.confirmed.Store(&names)
+		return names, nil
+	}
+	if !errors.Is(err, client.ErrNoNode) {
+		return nil, err
+	}
+	reported, err := registry.LegalNames(client.WithAnnounced(ctx), d.caller.Client)
+	if err != nil {
+		return nil, err
+	}
+	d.log.Warn("no configured node answers, so logins at other operators may fail; add a running node to ledger.nodes")
+	names = map[string]string{self: self}
+	if confirmed := d.confirmed.Load(); confirmed != nil {
+		names = maps.Clone(*confirmed)
+	}
+	maps.DeleteFunc(names, func(name, _ string) bool {
+		_, active := reported[name]
+		return !active
+	})
+	return names, nil
 }
 
 func (d *directory) publish(ctx context.Context, self oidc.Operator) error {

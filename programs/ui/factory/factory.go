@@ -91,7 +91,8 @@ func lag(r *ui.Request, list *console.Inventory) string {
 type directory []client.Organisation
 
 func organisations(r *ui.Request) (directory, error) {
-	return r.Ledger.Registry().Organisations(r.Context())
+	// The names are verified.
+	return r.Ledger.Registry().Organisations(client.WithAnnounced(r.Context()))
 }
 
 // options returns an empty option with a label, and one option for each organisation that wanted selects.

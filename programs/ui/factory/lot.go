@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/enroll/batch"
@@ -59,7 +60,8 @@ func readLot(r *ui.Request, id ledger.BatchID, files []batchFile) (*lot, error) 
 	}
 	var known record.Batch
 	var owner record.Org
-	get := record.GetterOf(r.Context(), r.Ledger)
+	// The records are only displayed.
+	get := record.GetterOf(client.WithAnnounced(r.Context()), r.Ledger)
 	found, err := get.Into(record.KindBatch, id[:], &known)
 	switch {
 	case err != nil, !found && l.files != "":

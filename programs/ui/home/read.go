@@ -50,6 +50,7 @@ type ledgerState struct {
 }
 
 func readLedger(ctx context.Context, a *ui.Access, now time.Time) (s ledgerState) {
+	ctx = client.WithAnnounced(ctx) // The result is only displayed.
 	if a.Ledger == nil {
 		return s
 	}
