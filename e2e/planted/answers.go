@@ -19,3 +19,10 @@ var answerBugs = []bug{
 		"programs/governance/fingerprint.go", []edit{{"if !covered {", "if !covered && false {"}},
 		"programs/governance", "TestEveryChangeOfAnApplicationShows"},
 }
+
+// historyBugs make members disagree only after operations that random histories must combine.
+var historyBugs = []bug{
+	{"restart-ends-quarantine", "a member that restarts keeps the quarantines",
+		"ledger/state/crash.go", []edit{{"\t\tbook.setQuarantine(rec.Key, q)\n", ""}},
+		"ledger/state", "TestStateEquality"},
+}

@@ -3,16 +3,22 @@ package state_test
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/policies"
+	starlark "github.com/quorate-pki/quorate/policies/contract"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -21,10 +27,15 @@ type replica struct {
 	store  *ledgertest.MemStore
 	head   *state.State
 	layers []*state.State
+	facts  state.Direct // with caches of its own
+}
+
+func newFacts() state.Direct {
+	return state.Direct{Rules: policies.NewEngine(), Contracts: contract.NewCache(starlark.New())}
 }
 
 func newReplica() *replica {
-	r := &replica{store: &ledgertest.MemStore{}}
+	r := &replica{store: &ledgertest.MemStore{}, facts: newFacts()}
 	r.head = state.Empty(r.store)
 	return r
 }
@@ -43,8 +54,8 @@ func (r *replica) finalise(n int) {
 	}
 }
 
-// TestStateEquality checks that executing, folding, loading and running with a useless filter all give the same records
-// and the same verdicts.
+// TestStateEquality runs random histories that combine every operation. After each block, two members, an audit and a
+// node that catches up must have the same log and the same records.
 func TestStateEquality(t *testing.T) {
 	testtier.Slow(t)
 	blocks, runs := 1000, 1
@@ -52,275 +63,326 @@ func TestStateEquality(t *testing.T) {
 	case !testtier.Soaking():
 		blocks = 300
 	case testtier.Long():
-		blocks, runs = 1200, 4
+		blocks, runs = 1200, 8
 	}
+	first := ledgertest.Seed(t)
 	for run := range runs {
-		seed := ledgertest.Seed(t) + uint64(run)
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { equality(t, seed, blocks, nil) })
+		seed := first + uint64(run)
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
+			reached := runHistory(t, seed, blocks)
+			for _, way := range state.Ways() {
+				if reached[way] == 0 {
+					t.Errorf("the operation %s was never accepted; add it to the tour", way)
+				}
+			}
+		})
 	}
 }
 
-// variedSeed is a seed whose history reaches everything that covers requires. Other seeds need not.
-const variedSeed = 2
-
-// TestRandomHistoryCoverage checks that the generator of random histories reaches all the cases that matter, for one
-// seed.
+// TestRandomHistoryCoverage checks that random histories reach the refusals and the other cases that matter. Any change
+// of a rule changes a seed's history, so the test goes on to further seeds while a case is missing.
 func TestRandomHistoryCoverage(t *testing.T) {
 	testtier.Slow(t)
-	equality(t, variedSeed, 1000, checkCoverage)
-}
-
-// coverage counts the cases that a history reached.
-type coverage struct {
-	again       *state.Revalidation
-	codes       map[reason.Code]int
-	proposals   map[ledger.ProposalState]int // by final state
-	steps       map[ledger.Op]int            // lifecycle steps
-	kinds       map[ledger.Op]int            // operations on the log
-	chained     int                          // publications that a CA endorsed
-	unproven    int                          // publications in an unproven record
-	started     map[ledger.Status]int        // publications, by their first status
-	revokedCAs  int
-	bulkRevoked uint64 // publications that were bulk-revoked
-	now         int    // those that are still bulk-revoked at the end
-}
-
-// checkCoverage checks that a history reached all the cases that matter.
-func checkCoverage(t *testing.T, m coverage) {
+	missing := []string{
+		"proposal " + ledger.ProposalRejected.String(), "starts suspended", "starts revoked", "by a CA", "unproven",
+		"bulk-revoked with its CA", "still bulk-revoked", "audited refusal", "unaudited refusal", "unaudited signer",
+		"unlogged transaction",
+	}
 	for _, c := range []reason.Code{
 		0, 1, 2, reason.Replayed, reason.Expired, reason.ExpiryTooFar, reason.WrongChannel, reason.NotAuthenticated,
 		reason.NotAuthorised, reason.AlreadyRevoked, reason.InstanceOfAnother, reason.InstanceHasAnotherName,
 		reason.ProposalDecided, reason.VoteUnchanged, reason.NameTaken, reason.Countersignature,
 		reason.OrganisationState, reason.RuleRefused, reason.RuleDiffers, reason.LifecycleChanged, reason.NotTheHolder,
 		reason.AlreadyHolder, reason.NotInCustody, reason.AlreadyActivated, reason.KeySuperseded, reason.NotActivated,
-		reason.CertIDTaken, reason.TargetPublished,
+		reason.CertIDTaken, reason.TargetPublished, reason.Quarantined,
 	} {
-		if m.codes[c] == 0 {
-			t.Errorf("no random transaction had the result %s", c)
-		}
+		missing = append(missing, "result "+c.String())
 	}
-	for _, s := range []ledger.ProposalState{ledger.ProposalInForce, ledger.ProposalRejected} {
-		if m.proposals[s] == 0 {
-			t.Errorf("no proposal ended %s: %v", s, m.proposals)
-		}
+	for seed := uint64(2); seed < 10 && len(missing) > 0; seed++ {
+		reached := runHistory(t, seed, 700)
+		missing = slices.DeleteFunc(missing, func(name string) bool { return reached[name] > 0 })
+		t.Logf("after seed %d, these cases are missing: %q", seed, missing)
 	}
-	for op := ledger.OpRekey; op <= ledger.OpReturn; op++ {
-		if m.steps[op] == 0 {
-			t.Errorf("no %s was accepted", op)
-		}
-	}
-	for _, op := range []ledger.Op{ledger.OpOrganisationChange, ledger.OpBulkRevocation} {
-		if m.kinds[op] == 0 {
-			t.Errorf("no operation %d was accepted: %v", op, m.kinds)
-		}
-	}
-	a := m.again
-	if a.Transactions == 0 || a.Operations == 0 || a.Refusals == 0 || a.Signers == 0 || a.Unlogged == 0 ||
-		a.Taken[reason.NotAuthorised] == 0 || a.Taken[reason.NotApplied] == 0 {
-		t.Errorf("revalidation: %+v", *a)
-	}
-	if m.chained == 0 || m.revokedCAs == 0 {
-		t.Errorf("%d publications by chain, %d bulk revocations of CAs", m.chained, m.revokedCAs)
-	}
-	if m.started[ledger.Suspended] == 0 || m.started[ledger.Revoked] == 0 {
-		t.Errorf("the publications started with the statuses %v", m.started)
-	}
-	if m.unproven == 0 {
-		t.Error("no key was published without proof of possession")
-	}
-	if m.now == 0 || m.bulkRevoked == 0 {
-		t.Errorf("%d certificates are bulk-revoked, %d were", m.now, m.bulkRevoked)
+	if len(missing) > 0 {
+		t.Error("the histories never reached some cases")
 	}
 }
 
-func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m coverage)) {
-	withSpares := func(f *ledger.GenesisConfig) {
+// A comparison runs one history on several replicas.
+type comparison struct {
+	*history
+	t *testing.T
+	// The first member restarts often. The second never does, and has a useless filter.
+	restarting, steady, auditor, follower *replica
+
+	advances   advanceModel
+	executed   map[ledger.Hash]bool     // transactions, by id
+	statements []*ledger.CrashStatement // of all crashes
+	reached    map[string]uint64        // how often each case has occurred
+}
+
+// runHistory runs the history of a seed, and returns how often it reached each case.
+func runHistory(t *testing.T, seed uint64, blocks int) map[string]uint64 {
+	c := newComparison(t, seed)
+	stories := []*story{c.tell(tour), c.tell(delivery), c.tell(accident)}
+	for i := range blocks {
+		c.randomBlock(stories)
+		if c.rng.IntN(30) == 0 || len(c.head.AwaitedCrashes()) > 0 {
+			c.restart()
+		}
+		if i%97 == 0 {
+			c.checkStores()
+		}
+	}
+	// Submit everything again. Only a transaction that left no entry may be valid now.
+	c.restart()
+	const perBlock = 16 // few enough for the limits on a block's signature weight and work
+	for txs := range slices.Chunk(slices.Concat(c.past, c.others), perBlock) {
+		c.step(c.next(append(c.awaitedStatements(), txs...)...))
+	}
+	c.checkStores()
+	for _, v := range c.proposals {
+		ended := c.record(v.Proposal).State
+		c.reached["proposal "+ended.String()]++
+		if ended != ledger.ProposalInForce {
+			continue
+		}
+		for _, body := range ledger.OperationIn(c.all[v.Proposal]).(*ledger.Propose).Bodies {
+			op, _, _ := ledger.ParseBody(body)
+			c.reached[op.String()+" by vote"]++
+		}
+	}
+	t.Logf("%d entries: %v", len(c.all), c.reached)
+	return c.reached
+}
+
+// newComparison starts a channel that has a main channel, a contract, an admission rule and two operators with CAs.
+func newComparison(t *testing.T, seed uint64) *comparison {
+	main := ledgertest.Bootstrap(7, 1)
+	mainSet := ledger.Encode(main.Set)
+	x := start(t, 4, ledgertest.Quotas{Day: 90, Total: 2000}, func(f *ledger.GenesisConfig) {
 		granted(f)
-		operators(f)
+		uploaders(f)
+		f.Channel, f.Main, f.MainSet = "b2b", main.Channel, new(ledger.Sum(mainSet))
+		f.Contracts = []ledger.GenesisContract{{Name: "witness", Source: []byte(witnessSource)}}
 		for _, name := range []string{"b.example", "c.example", "d.example"} { // for the members to end or transfer
 			spare := ledger.GenesisNamespace{Owner: "op-one", Type: ledger.NamespaceDNS, Value: name}
 			f.Namespaces = append(f.Namespaces, spare)
 		}
+	})
+	orgs, namespaces := x.ids()
+	c := &comparison{
+		history: &history{
+			chain:     x,
+			rng:       rand.New(rand.NewPCG(seed, 1)),
+			ders:      map[string][]byte{},
+			orgs:      orgs,
+			operators: &operatorChain{chain: x, cas: map[string]*ledgertest.Authority{}},
+			main:      ledgertest.NewChronicle(main),
+		},
+		t:          t,
+		restarting: newReplica(), steady: newReplica(), auditor: newReplica(), follower: newReplica(),
+		advances: advanceModel{}, executed: map[ledger.Hash]bool{}, reached: map[string]uint64{},
 	}
-	h := &history{
-		chain: start(t, 4, ledgertest.Quotas{Day: 60, Total: 2000}, withSpares),
-		rng:   rand.New(rand.NewPCG(seed, 1)),
-		ders:  map[string][]byte{},
-		orgs:  map[string]ledger.OrgID{},
-	}
-	advances := advanceModel{}
-	for name := range holders {
-		h.orgs[name] = h.org(name)
-	}
-	executed, folded, unfiltered := newReplica(), newReplica(), newReplica()
-	state.MayHaveAll(unfiltered.head)
-	seen, steps := map[reason.Code]int{}, map[ledger.Op]int{}
-	again := &state.Revalidation{}
-	applied := map[ledger.Hash]bool{}
-	step := func(b *ledger.Block) *state.Executed {
+	state.MayHaveAll(c.steady.head)
+	c.all = nil
+	c.step(testkit.Must(ledger.ParseBlock(x.c.Genesis)))
+
+	do := func(signers string, body []byte) {
 		t.Helper()
-		x, err := state.Execute(executed.head, b, facts)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !slices.EqualFunc(x.Entries, x.Hashes, func(l []byte, h ledger.Hash) bool { return tlog.LeafHash(l) == h }) {
-			t.Fatalf("height %d: the hashes do not match the entries", b.Header.Height)
-		}
-		f, revalidation, err := state.Revalidate(folded.head, x.Entries, facts, known(b, h.rng.IntN(2) == 0))
-		if err != nil {
-			t.Fatalf("height %d: %v", b.Header.Height, err)
-		}
-		if len(revalidation.Differs) > 0 {
-			t.Fatalf("height %d: revalidation reports %+v", b.Header.Height, revalidation.Differs)
-		}
-		again.Add(revalidation)
-		u, err := state.Execute(unfiltered.head, b, facts)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !sameEntries(x.Entries, u.Entries) {
-			t.Fatalf("height %d: the filter changed the result", b.Header.Height)
-		}
-		executed.push(x.State)
-		folded.push(f)
-		unfiltered.push(u.State)
-		for _, r := range []*replica{executed, folded, unfiltered} {
-			if r.head.Root() != x.State.Root() || r.head.Chunks().Root() != x.State.Chunks().Root() {
-				t.Fatalf("height %d: roots differ", b.Header.Height)
-			}
-			r.finalise(h.rng.IntN(1 + min(len(r.layers), 4)))
-		}
-		for _, r := range x.Results {
-			applied[r.ID] = true
-			for _, v := range r.Verdicts {
-				seen[v.Code]++
-			}
-		}
-		for _, r := range x.Refused {
-			seen[r.Why.Code]++
-		}
-		h.note(x.Entries)
-		advances.check(t, uint64(len(h.all)), x.Entries)
-		for _, raw := range x.Entries {
-			if e, err := ledger.ParseEntry(raw); err == nil && e.Op != nil {
-				if op, _, err := ledger.ParseBody(e.Op.Body); err == nil {
-					steps[op]++
-				}
-			}
-		}
-		h.head, h.all = x.State, append(h.all, x.Entries...)
-		return x
+		expect(t, c.step(c.next(c.sign(signers, body))).Results[0].Verdicts[0], reason.Accepted)
 	}
-	same := func() *state.State {
-		t.Helper()
-		for _, r := range []*replica{executed, folded, unfiltered} {
-			r.finalise(len(r.layers))
-			if r.store.Sum() != executed.store.Sum() {
-				t.Fatal("records differ")
-			}
-		}
-		l := load(t, executed.store, h.all)
-		if l.Root() != executed.head.Root() || l.Chunks().Root() != executed.head.Chunks().Root() ||
-			fmt.Sprint(l.Channel()) != fmt.Sprint(executed.head.Channel()) {
-			t.Fatal("the loaded state differs")
-		}
-		checkStatusBits(t, executed.store, l)
-		checkOneKeyPerDevice(t, executed.store, l)
-		return l
+	do(govA, ledger.EncodeBody(ledger.OpPropose, c.proposal(200, ruleBody(0, nil, ruleTexts()[0], ""),
+		end(namespaces["b.example"]), transfer(namespaces["c.example"], orgs["other-cells"]))))
+	do(quorum, vote(c.proposals[0].Proposal, c.proposals[0].Digest, ledger.Approve))
+	do(one, ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Members: &ledger.MemberSetLink{Document: mainSet}}))
+	for _, name := range []string{"op-one", "op-two"} {
+		c.operators.cas[name] = x.c.Authority(name + "/ca")
+		do(name+"/admin-1", x.c.Register(c.operators.cas[name], name+"/ca", orgs[name], namespaces[name+".example"]))
 	}
-	genesis, err := ledger.ParseBlock(h.c.Genesis)
+	return c
+}
+
+// randomBlock runs a block that mixes random transactions with the next one of each story.
+func (c *comparison) randomBlock(stories []*story) {
+	if c.rng.IntN(60) == 0 {
+		c.skip += time.Duration(c.rng.IntN(30)) * time.Hour
+	}
+	c.now, c.skip = c.now.Add(c.skip), 0
+	txs := append(c.awaitedStatements(), c.serviceTx())
+	for range 1 + c.rng.IntN(4) {
+		txs = append(txs, c.tx())
+	}
+	if c.rng.IntN(5) == 0 {
+		txs = append(txs, c.inAdvance())
+	}
+	senders := map[string]*story{} // by transaction
+	for _, s := range stories {
+		if tx, _ := s.next(); tx != nil {
+			txs = append(txs, tx)
+			senders[string(tx)] = s
+		}
+	}
+	c.rng.Shuffle(len(txs), func(i, j int) { txs[i], txs[j] = txs[j], txs[i] })
+	b := c.next(txs...)
+	waiting := map[ledger.Hash]*story{}
+	var crashed []ledger.Hash
+	for i, tx := range b.Txs {
+		s := senders[string(txs[i])]
+		waiting[tx.ID] = s
+		if s != nil && s.crashes {
+			s.crashes = false
+			crashed = append(crashed, tx.ID)
+			c.statements = append(c.statements,
+				&ledger.CrashStatement{Height: b.Header.Height, Block: b.Hash, Transactions: []ledger.Hash{tx.ID}})
+		}
+	}
+	x := c.step(b, crashed...)
+	for _, r := range x.Results {
+		if s := waiting[r.ID]; s != nil {
+			s.verdict = r.Verdicts[len(r.Verdicts)-1]
+		}
+	}
+	for _, r := range x.Refused {
+		if s := waiting[r.ID]; s != nil {
+			s.verdict.Code = r.Why.Code
+		}
+	}
+}
+
+// awaitedStatements returns the members' transactions for the crashes that the log has not justified yet.
+func (c *comparison) awaitedStatements() (txs [][]byte) {
+	for _, statement := range c.statements {
+		if c.head.Awaits(statement) {
+			members := strings.Join(gov(c.members().Names()...), " ")
+			txs = append(txs, c.sign(members, ledger.EncodeBody(ledger.OpCrashStatement, statement)))
+		}
+	}
+	return txs
+}
+
+// step runs a block on every replica, and compares their results. It refuses the transactions in crashed.
+func (c *comparison) step(b *ledger.Block, crashed ...ledger.Hash) *state.Executed {
+	t, height, watch := c.t, b.Header.Height, state.Supervision{Refuse: crashed}
+	x, err := state.ExecuteSupervised(c.restarting.head, b, c.restarting.facts, watch)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("height %d, the first member: %v", height, err)
 	}
-	h.all = nil
-	step(genesis)
-	spares := h.namespaces("op-one")
-	first := ledger.EncodeBody(ledger.OpPropose, h.proposal(200, ruleBody(0, nil, ruleTexts()[0], ""),
-		end(spares[0]), transfer(spares[1], h.org("other-cells"))))
-	step(h.next(h.chain.tx([][]byte{first}, govA)))
-	v := h.proposals[0]
-	step(h.next(h.chain.tx([][]byte{vote(v.Proposal, v.Digest, ledger.Approve)}, govA, govB, govC)))
-	for i := range blocks {
-		if h.rng.IntN(60) == 0 {
-			h.now = h.now.Add(time.Duration(h.rng.IntN(30)) * time.Hour)
+	if !slices.EqualFunc(x.Entries, x.Hashes, func(l []byte, h ledger.Hash) bool { return tlog.LeafHash(l) == h }) {
+		t.Fatalf("height %d: the hashes do not match the entries", height)
+	}
+	y, err := state.ExecuteSupervised(c.steady.head, b, c.steady.facts, watch)
+	if err != nil {
+		t.Fatalf("height %d, the second member: %v", height, err)
+	}
+	if !sameEntries(x.Entries, y.Entries) {
+		t.Fatalf("height %d: the members disagree:\n%+v\n%+v", height, x.Results, y.Results)
+	}
+	audited, audit, err := state.Revalidate(c.auditor.head, x.Entries, c.auditor.facts, known(b, c.rng.IntN(2) == 0))
+	if err != nil {
+		t.Fatalf("height %d, the audit: %v", height, err)
+	}
+	if len(audit.Differs) > 0 {
+		t.Fatalf("height %d: the audit reports %+v", height, audit.Differs)
+	}
+	folded, err := state.Fold(c.follower.head, x.Entries)
+	if err != nil {
+		t.Fatalf("height %d, catching up: %v", height, err)
+	}
+	writes := maps.Clone(x.State.Writes())
+	for i, s := range []*state.State{x.State, y.State, audited, folded} {
+		if s.Root() != x.State.Root() || s.Chunks().Root() != x.State.Chunks().Root() {
+			t.Fatalf("height %d: replica %d has another root", height, i)
 		}
-		var txs [][]byte
-		for range 1 + h.rng.IntN(4) {
-			txs = append(txs, h.tx())
+		if !maps.EqualFunc(s.Writes(), writes, bytes.Equal) {
+			t.Fatalf("height %d: replica %d writes other records", height, i)
 		}
-		if i%5 == 0 {
-			txs = append(txs, h.inAdvance())
+		r := c.replicas()[i]
+		r.push(s)
+		r.finalise(c.rng.IntN(1 + min(len(r.layers), 4)))
+	}
+	for _, r := range x.Results {
+		if c.executed[r.ID] {
+			t.Fatalf("height %d: transaction %x was executed twice", height, r.ID)
 		}
-		step(h.next(txs...))
-		if i%97 == 0 {
-			// Restart, and continue from the stored state.
-			l := same()
-			executed.head, executed.layers = l, nil
+		c.executed[r.ID] = true
+	}
+	c.count(x, audit)
+	c.note(x.Entries)
+	c.advances.check(t, uint64(len(c.all)), x.Entries)
+	c.store.Put(writes)
+	c.head, c.all = x.State, append(c.all, x.Entries...)
+	return x
+}
+
+func (c *comparison) replicas() []*replica {
+	return []*replica{c.restarting, c.steady, c.auditor, c.follower}
+}
+
+// restart lets the first member continue from its stored records, with empty caches.
+func (c *comparison) restart() {
+	r := c.restarting
+	r.finalise(len(r.layers))
+	loaded := load(c.t, r.store, c.all)
+	if loaded.Root() != r.head.Root() || loaded.Chunks().Root() != r.head.Chunks().Root() ||
+		!bytes.Equal(ledger.Encode(loaded.Channel()), ledger.Encode(r.head.Channel())) {
+		c.t.Fatalf("height %d: the loaded state differs", r.head.Channel().Height)
+	}
+	r.head, r.facts = loaded, newFacts()
+}
+
+// checkStores compares all records of the replicas, and checks their invariants.
+func (c *comparison) checkStores() {
+	want := c.store.Sum()
+	for i, r := range c.replicas() {
+		r.finalise(len(r.layers))
+		if r.store.Sum() != want {
+			c.t.Fatalf("replica %d stores other records", i)
 		}
 	}
-	loaded := same()
-	// Submit everything again. All replicas must refuse it in the same way, without any effect.
-	h.now = h.now.Add(time.Second)
-	const perBlock = 64 // few enough for the limit on a block's signature weight
-	for from := 0; from < len(h.past); from += perBlock {
-		b := h.next(h.past[from:min(len(h.past), from+perBlock)]...)
-		y, err := state.Execute(loaded, b, facts)
-		if err != nil {
-			t.Fatal(err)
+	c.reached["still bulk-revoked"] = uint64(checkStatusBits(c.t, c.store, c.restarting.head))
+	checkOneKeyPerDevice(c.t, c.store, c.restarting.head)
+}
+
+// count adds the cases of a block to c.reached.
+func (c *comparison) count(x *state.Executed, audit *state.Revalidation) {
+	c.reached["audited refusal"] += audit.Refusals
+	c.reached["unaudited refusal"] += uint64(len(audit.Taken))
+	c.reached["unaudited signer"] += audit.Signers
+	c.reached["unlogged transaction"] += audit.Unlogged
+	for _, r := range x.Results {
+		for _, v := range r.Verdicts {
+			c.reached["result "+v.Code.String()]++
 		}
-		g, err := state.Execute(folded.head, b, facts)
-		if err != nil {
-			t.Fatal(err)
+	}
+	for _, r := range x.Refused {
+		c.reached["result "+r.Why.Code.String()]++
+	}
+	for _, raw := range x.Entries {
+		entry := testkit.Must(ledger.ParseEntry(raw))
+		if entry.Op == nil {
+			continue
 		}
-		again := 0
-		for _, tx := range b.Txs {
-			if !applied[tx.ID] {
-				again++ // it was refused the first time, and may be valid now
+		op, _, _ := ledger.ParseBody(entry.Op.Body)
+		if x.State.Channel().Height == 0 {
+			c.reached[op.String()+" in genesis"]++
+			continue
+		}
+		effects := &entry.Op.Effects
+		c.reached[op.String()]++
+		c.reached["starts "+effects.FirstStatus().String()]++
+		if effects.Evidence == ledger.EvidenceChain {
+			c.reached["by a CA"]++
+		}
+		if effects.Unproven {
+			c.reached["unproven"]++
+		}
+		for _, revocation := range effects.BulkRevocations {
+			if revocation.Scope == ledger.ScopeCA {
+				c.reached["bulk-revoked with its CA"] += revocation.Entries
 			}
 		}
-		x := step(b)
-		if !sameEntries(x.Entries, y.Entries) || !sameEntries(x.Entries, g.Entries) {
-			t.Fatal("the replicas disagree about a resubmitted transaction")
-		}
-		if len(x.Results) > again {
-			t.Error("a transaction was executed twice")
-		}
-		loaded = y.State
 	}
-	same()
-	m := coverage{
-		again: again, codes: seen, proposals: map[ledger.ProposalState]int{}, steps: steps, kinds: map[ledger.Op]int{},
-		started: map[ledger.Status]int{},
-	}
-	h.store = executed.store
-	for _, v := range h.proposals {
-		m.proposals[h.record(v.Proposal).State]++
-	}
-	for _, raw := range h.all {
-		if e, err := ledger.ParseEntry(raw); err == nil && e.Op != nil {
-			op, _, _ := ledger.ParseBody(e.Op.Body)
-			m.kinds[op]++
-			m.started[e.Op.Effects.FirstStatus()]++
-			if e.Op.Effects.Evidence == ledger.EvidenceChain {
-				m.chained++
-			}
-			if e.Op.Effects.Unproven {
-				m.unproven++
-			}
-			for _, c := range e.Op.Effects.BulkRevocations {
-				m.bulkRevoked += c.Entries
-				if c.Scope == ledger.ScopeCA && c.Entries > 0 {
-					m.revokedCAs++
-				}
-			}
-		}
-	}
-	m.now = checkStatusBits(t, executed.store, executed.head)
-	if demand != nil {
-		demand(t, m)
-	}
-	t.Logf("%d entries, %d transactions, %d kinds of answer, operations %v, %d bulk-revoked, %d by chain, "+
-		"%d CAs bulk-revoked", len(h.all), len(h.past), len(seen), m.kinds, m.bulkRevoked, m.chained, m.revokedCAs)
 }
 
 // known returns a lookup for the operation bodies of a block. It finds nothing unless all is set.

@@ -31,3 +31,20 @@ func AskHost(s *State, name, organisation string, id ledger.Hash, der []byte) er
 	h.signer(h.signsAs(id, organisation), &ledger.Call{Contract: name})
 	return h.failure
 }
+
+// Ways lists each way in which the table of handlers lets an operation take effect: "NAME" in a transaction, and
+// "NAME by vote" in a proposal. An operation that has neither is listed as "NAME in genesis".
+func Ways() (ways []string) {
+	for op, h := range handlers {
+		if h.validate != nil {
+			ways = append(ways, op.String())
+		}
+		if h.enact != nil {
+			ways = append(ways, op.String()+" by vote")
+		}
+		if h.validate == nil && h.enact == nil {
+			ways = append(ways, op.String()+" in genesis")
+		}
+	}
+	return ways
+}

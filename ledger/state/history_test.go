@@ -46,7 +46,15 @@ type history struct {
 	orgs map[string]ledger.OrgID
 
 	proposals []ledger.Vote // a vote for each proposal on the log
+
+	operators *operatorChain        // has the operators' CAs
+	main      *ledgertest.Chronicle // the channel from which this one imports devices
+	others    [][]byte              // the transactions from sign, which do not age the history as those in past do
+	skip      time.Duration         // how far the clock jumps before the next block
 }
+
+// young reports whether the history still leaves the organisations, the rules and the members alone.
+func (h *history) young() bool { return len(h.past) < 500 }
 
 func (h *history) device() (serial, suffix string) {
 	if h.rng.IntN(6) == 0 {
@@ -179,6 +187,9 @@ func (h *history) governance() ([]byte, []string) {
 	}
 	who := governors[h.rng.IntN(4):][:1]
 	name := fmt.Sprintf("org-%d", h.rng.IntN(12))
+	if h.rng.IntN(8) == 0 {
+		name = "op-two"
+	}
 	switch n := h.rng.IntN(10); {
 	case n < 2:
 		p := h.proposal(byte(h.rng.IntN(40)))
@@ -267,7 +278,7 @@ func (h *history) byChain() []byte {
 	case h.head.CA(ledger.Sum(ca)) == nil || k == 0:
 		in := []ledger.OrgID{namespaces["ACME-"], namespaces[dns]}
 		body = caBody(h.registration(orgs["acme-cells"], ca, key, in[:2-h.rng.IntN(5)/4]...))
-	case k == 1 && len(h.past) > 900:
+	case k < 4 && len(h.past) > 900:
 		body = revokeCA(h.chain, key, uint64(h.rng.IntN(len(h.all)+5)))
 	default:
 		serial := fmt.Sprintf("ACME-%d", len(h.past)/25+h.rng.IntN(12))
@@ -349,7 +360,7 @@ func (h *history) tx() []byte {
 		return h.past[h.rng.IntN(len(h.past))]
 	}
 	// Devices go through their lifecycle before the members start to bulk-revoke vendors.
-	young := len(h.past) < 500
+	young := h.young()
 	if !young && h.rng.IntN(3) == 0 {
 		body, who := h.governance()
 		raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))},
