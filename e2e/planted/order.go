@@ -45,7 +45,7 @@ var orderBugs = []bug{
 	{"bytes-are-free", "large transactions cannot take every block",
 		"ledger/order/queue.go",
 		[]edit{{"uint64(len(it.Raw))*blockCost/blockBytes", "0"}},
-		"ledger/order", "TestPromise"},
+		"ledger/order", "TestSharesCountCost"},
 	{"drop-the-smallest", "a full queue drops from the largest sender",
 		"ledger/order/queue.go",
 		[]edit{{"child.size > found.size", "child.size < found.size"}},

@@ -110,6 +110,25 @@ func TestLargeTransactionGetsItsTurn(t *testing.T) {
 	}
 }
 
+// TestSharesCountCost checks that a sender of small transactions gets whole blocks between another's large ones.
+func TestSharesCountCost(t *testing.T) {
+	for _, shape := range []string{"bytes", "weight", "work"} {
+		var q Queue
+		var made items
+		for range 20 {
+			q.Add(made.of("acme/line/key", shape))
+		}
+		var last Item
+		for range 1000 {
+			last = made.of("other/line/key", "tiny")
+			q.Add(last)
+		}
+		if blocks := blocksUntil(&q, last.ID, func() {}); blocks > 12 {
+			t.Errorf("four blocks of small transactions take %d blocks during a flood of %s", blocks, shape)
+		}
+	}
+}
+
 func TestOrderWithinAKey(t *testing.T) {
 	var q Queue
 	var made items
