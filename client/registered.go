@@ -49,6 +49,7 @@ type Authority struct {
 	ID ledger.Hash // SHA-256 of the certificate
 	record.CA
 	Registered record.RegisteredKey
+	Disabled   bool // by a verified bulk revocation of the key or of its organisation
 }
 
 // Organisations lists the registered organisations, and verifies their registrations and bulk revocations. It cannot
@@ -165,6 +166,11 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 		if err != nil {
 			return nil, err
 		}
+		owners := map[ledger.OrgID]record.Org{}
+		err = walk(ctx, reg.c, record.KindOrg, func(id ledger.OrgID, r record.Org) { owners[id] = r })
+		if err != nil {
+			return nil, err
+		}
 		p := proofs{}
 		for i := range out {
 			a := &out[i]
@@ -174,7 +180,11 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 			} else if !found {
 				return nil, untrusted("the key of CA %x has no record", a.ID)
 			}
-			p.want(a.LogIndex, 0, a.Registered.BulkRevocations)
+			// The ledger does not register a disabled key again, so the verified index of the CA is enough.
+			later := func(c record.BulkRevocation) bool { return c.LogIndex > a.LogIndex }
+			ofOwner := owners[a.Owner].BulkRevocations
+			a.Disabled = len(a.Registered.BulkRevocations) > 0 || slices.ContainsFunc(ofOwner, later)
+			p.want(a.LogIndex, 0, slices.Concat(a.Registered.BulkRevocations, ofOwner))
 		}
 		if err := p.fetch(ctx, reg.c); err != nil {
 			return nil, err
@@ -191,6 +201,10 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 				return nil, untrusted("entry %d does not register CA certificate %s as reported", a.LogIndex, id)
 			}
 			if err := p.bulkRevocations(ledger.ScopeCA, a.Key[:], a.Registered.BulkRevocations); err != nil {
+				return nil, err
+			}
+			ofOwner := owners[a.Owner].BulkRevocations
+			if err := p.bulkRevocations(ledger.ScopeOrganisation, a.Owner[:], ofOwner); err != nil {
 				return nil, err
 			}
 		}

@@ -119,8 +119,7 @@ func (o *Orchestrator) checkRegistered(ctx context.Context, plmn PLMN, ca *x509.
 			return n.Type == ledger.NamespacePLMN && n.Value == plmn.Network().namespace() &&
 				(follows || slices.Contains(a.Namespaces, n.ID))
 		}
-		if a.ID == ledger.Sum(ca.Raw) && len(a.Registered.BulkRevocations) == 0 &&
-			slices.ContainsFunc(namespaces, endorses) {
+		if a.ID == ledger.Sum(ca.Raw) && !a.Disabled && slices.ContainsFunc(namespaces, endorses) {
 			return nil
 		}
 	}

@@ -7,5 +7,5 @@ var bugs = slices.Concat(
 	commitBugs, cosignBugs, orderBugs, queueBugs, nodeBugs,
 	durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
 	cardBugs, gatewayBugs, loginBugs, silenceBugs,
-	answerBugs, historyBugs,
+	answerBugs, historyBugs, theftBugs,
 )

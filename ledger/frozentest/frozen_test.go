@@ -32,6 +32,7 @@ var digests = map[string]string{
 	"06-stolen-keys.zst":            "fca76209ceb903598b5477d573f7111ea02f331151221fd8fb967554011d75bc",
 	"07-later-revocations.zst":      "bf060bf332a15de223e9faaa22ec3e69df63b3dabe975cbf66ab19453b09b1ae",
 	"08-ended-certificates.zst":     "c588dc7b394802097eb9882ba3cb3f965415d04d5fa43d28be18b3029dceab22",
+	"09-second-thief.zst":           "44ce7e4f0979835cfe51a162ad83efe28fd3df5942dddcaa13e0013709fffb0b",
 }
 
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
@@ -45,6 +46,7 @@ var charges = map[string]string{
 	"06-stolen-keys.zst":            "9b37f5ce2603a2d0bd2792edb48f30ea85fc91c6c237759b71c53e1642ed5748",
 	"07-later-revocations.zst":      "71cea6080641ec3e7f65c2ce47fde9673b51ceed93689ff08a7e8cb767f4f2d6",
 	"08-ended-certificates.zst":     "423a9ef4ab6faf6295a40c6934d97d92c41a6cf8f3c4754e9e0816aaa54a3cc5",
+	"09-second-thief.zst":           "3ddb02bb26e52d7040c8aa3f78c985574296a539940c1e1d345f949dd138440b",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,

@@ -137,6 +137,8 @@ func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Aut
 		return nil, nil
 	case firstUncovered(before, c.From) < before[len(before)-1].From:
 		return nil, nil // The index also decides which slice links end, and the state does not track those.
+	case c.Scope == ledger.ScopeOrganisation && by == ledger.ByQuorum:
+		return nil, nil // A thief could otherwise fail the vote, by revoking first with an index that keeps its links.
 	case c.Scope == ledger.ScopeOrganisation && s.registry.hasRecovered(ledger.OrgID(c.Target)):
 		return nil, nil
 	}

@@ -11,14 +11,14 @@ import (
 // These tests have both sides of the rules that e2e/theft relies on, for the frozen blocks.
 
 // enacts has a quorum approve one operation, which must take effect.
-func (x *operatorChain) enacts(op ledger.Op, args any) {
+func enacts(x *operatorChain, op ledger.Op, args any) {
 	x.t.Helper()
 	x.wantState(x.decide(x.proposal(byte(x.nonce), ledger.EncodeBody(op, args))), ledger.ProposalInForce)
 }
 
-func (x *operatorChain) setOperatorState(to ledger.OrgState) {
+func setOperatorState(x *operatorChain, to ledger.OrgState) {
 	x.t.Helper()
-	x.enacts(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: x.org("op-one"), State: &to})
+	enacts(x, ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: x.org("op-one"), State: &to})
 }
 
 func TestTheftCannotFailTheVoteOnAdmins(t *testing.T) {
@@ -35,7 +35,7 @@ func TestTheftCannotFailTheVoteOnAdmins(t *testing.T) {
 	device := x.proposal(1, ledger.EncodeBody(ledger.OpOrganisationChange, admins("device/ACME-1")))
 	x.wantResult(reason.KeyTaken, ledger.EncodeBody(ledger.OpPropose, device), govA)
 
-	x.enacts(ledger.OpOrganisationChange, admins("ann"))
+	enacts(x, ledger.OpOrganisationChange, admins("ann"))
 	x.wantAccepted(revokeLineKey(x.chain, serviceOne, 0, withdrawn), "ann")
 }
 
@@ -52,7 +52,7 @@ func TestTheftIsRevokedAgain(t *testing.T) {
 	})
 	x.wantAccepted(all, one)
 	x.wantResult(reason.AlreadyBulkRevoked, all, one)
-	x.setOperatorState(ledger.OrgActive)
+	setOperatorState(x, ledger.OrgActive)
 	x.wantResult(reason.CARevoked, x.c.Register(x.cas["op-one"], "op-one/ca", org), one)
 	x.wantAccepted(all, one) // It suspends the organisation again.
 
@@ -60,9 +60,9 @@ func TestTheftIsRevokedAgain(t *testing.T) {
 		x.c.Register(x.c.Authority("next-ca"), "next-ca", org, namespaces["op-one.example"]),
 		ledger.EncodeBody(ledger.OpLineKey, lineOf(x.chain, org, "next-line", namespaces["op-one.example"])),
 	} {
-		x.setOperatorState(ledger.OrgActive)
+		setOperatorState(x, ledger.OrgActive)
 		x.wantAccepted(registration, one)
-		x.setOperatorState(ledger.OrgSuspended)
+		setOperatorState(x, ledger.OrgSuspended)
 		x.wantAccepted(all, one) // It disables the new key.
 		x.wantResult(reason.AlreadyBulkRevoked, all, one)
 	}
@@ -72,8 +72,8 @@ func TestTheftLosesNoForeignDevice(t *testing.T) {
 	x := startOperators(t, nil)
 	org, device := x.org("op-one"), x.foreign("op-one", "F-1", "F-1")
 	x.publishForeign(reason.Accepted, device, serviceOne)
-	x.enacts(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: org[:]})
-	x.setOperatorState(ledger.OrgActive)
+	enacts(x, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: org[:]})
+	setOperatorState(x, ledger.OrgActive)
 	next := lineOf(x.chain, org, "next-service")
 	next.Rights = ledger.RightActivate
 	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey, next), one)
@@ -107,15 +107,28 @@ command(resume)
 		}
 	}
 	suspend := call("slicing", "suspend")
-	x.setOperatorState(ledger.OrgSuspended)
+	setOperatorState(x, ledger.OrgSuspended)
 	want(reason.Accepted, serviceOne, suspend)
 	want(reason.OrganisationState, serviceOne, call("slicing", "resume"))
 	want(reason.OrganisationState, serviceOne, call("other", "suspend"))
 	want(reason.OrganisationState, serviceOne, suspend, call("slicing", "resume"))
-	x.setOperatorState(ledger.OrgEnded)
+	setOperatorState(x, ledger.OrgEnded)
 	want(reason.OrganisationState, serviceOne, suspend)
 
 	two := x.org("op-two")
-	x.enacts(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: two[:]})
+	enacts(x, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: two[:]})
 	want(reason.ServiceKeyRevoked, "op-two/service", suspend)
+}
+
+func TestSecondThiefCannotFailTheRevocation(t *testing.T) {
+	x := startOperators(t, nil)
+	org := x.org("op-one")
+	from := func(index uint64) ledger.BulkRevocation {
+		return ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: org[:], From: index}
+	}
+	enacts(x, ledger.OpBulkRevocation, from(0))
+	setOperatorState(x, ledger.OrgActive)
+	theft := x.head.Size()
+	x.wantAccepted(ledger.EncodeBody(ledger.OpBulkRevocation, from(1000)), one)
+	enacts(x, ledger.OpBulkRevocation, from(theft))
 }

@@ -70,6 +70,12 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 	}
 	lines = append(lines,
 		fmt.Sprintf("- %s certificates that %s endorsed from log index %d on (unverified count): revoked immediately and permanently", many, whose, c.From))
+	if c.Scope == ledger.ScopeLineKey || c.Scope == ledger.ScopeOrganisation {
+		lines = append(lines, "- any slice links that it signed from that index on")
+	}
+	if c.Scope == ledger.ScopeCA || c.Scope == ledger.ScopeOrganisation {
+		lines = append(lines, "- any slice anchors that it has, whatever the index")
+	}
 	return lines, nil
 }
 

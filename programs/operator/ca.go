@@ -236,7 +236,8 @@ func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate
 			if a.ID != ledger.Sum(cert.Raw) || a.Owner != c.env.Organisation.ID {
 				continue
 			}
-			if registered = true; len(a.Registered.BulkRevocations) > 0 {
+			registered = true
+			if a.Disabled {
 				return reason.New(reason.CANotUsable, "the ledger has a bulk revocation of its key")
 			}
 		}

@@ -97,7 +97,7 @@ func newCARevoke() *cobra.Command {
 		Long: `Disable a CA's key, and revoke every certificate that it endorsed at log index --from-index or later.
 CA is a certificate file or the id of the key. All registered certificates of that key are affected. This cannot be
 undone, and the key can never be registered again. The organisation's admins sign, or the governance keys of a quorum
-of members.
+of members. The CA's slice anchors end, whatever the index. After a theft, follow docs/guides/stolen-keys.md.
 
 Certificates that the CA issued but nobody published now need the admins' signatures; see
 "quorate cert submit --countersigner".

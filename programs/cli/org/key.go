@@ -177,8 +177,12 @@ func newKeyRevoke() *cobra.Command {
 --from-index or later. KEY is its id or its public key file. This cannot be undone. The organisation's admins sign, or
 the governance keys of a quorum of members.
 
-To replace a key that was not stolen and keep its certificates, pass an index beyond the end of the log. A revoked line
-key still publishes what the admins countersign; see "quorate cert submit --countersigner".`,
+The slice links that the key has signed since that index end too. To replace a key that was not stolen, and keep its
+certificates and links, pass an index beyond the end of the log. You can repeat the command with a lower index. A
+revoked line key still publishes what the admins countersign; see "quorate cert submit --countersigner".
+
+The command does not reach roles, call rights, activations or the CA-issued certificates that a line key has submitted.
+After a theft, follow docs/guides/stolen-keys.md.`,
 		Example: `  quorate key public line.key > line.pub
   quorate org key revoke --from-index 120 --signer admin-1.key --signer admin-2.key line.pub`,
 	}, ledger.ScopeLineKey, registeredTarget(input.KeyNamed))

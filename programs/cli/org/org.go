@@ -156,7 +156,10 @@ func newOrgRevoke() *cobra.Command {
 		Short: "Suspend an organisation and revoke the certificates that it published",
 		Long: `Revoke every certificate that an organisation published at log index --from-index or later, and
 suspend the organisation until the members reactivate it. The revocations cannot be undone. The organisation's admins
-sign, or the governance keys of a quorum of members.`,
+sign, or the governance keys of a quorum of members.
+
+Whatever the index, this disables all of the organisation's line keys, service keys and CAs, and ends its slice anchors.
+Its slice links since the index end too. After a theft, follow docs/guides/stolen-keys.md.`,
 		Example: "  quorate org revoke --from-index 120 --signer admin-1.key --signer admin-2.key acme-cells",
 	}, ledger.ScopeOrganisation, func(h *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
 		o, err := h.WithAnnounced().Organisation(name) // The id is verified.

@@ -172,9 +172,13 @@ func (s *Session) addServiceKey(org ledger.OrgID, name string) error {
 	if err != nil {
 		return err
 	}
+	owner, err := s.Organisation(org.String())
+	if err != nil {
+		return err
+	}
 	now := ledger.MillisOf(time.Now())
 	keys = slices.DeleteFunc(keys, func(k client.LineKey) bool {
-		return k.Owner != org || k.Line.Rights&ledger.RightAccept == 0 || len(k.BulkRevocations) > 0 ||
+		return k.Owner != org || k.Line.Rights&ledger.RightAccept == 0 || k.Countersigned(&owner.Org) ||
 			!k.Line.InForce(now)
 	})
 	if len(keys) == 0 {
@@ -418,9 +422,14 @@ func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (
 		return nil, reason.New(reason.BadCause, "log entry %d is not a bulk revocation", index)
 	}
 	x := e.BulkRevocations[0]
-	return cli.Summarise(map[string]any{"log_index": index, "bulk_revocation": x},
+	summary := cli.Summarise(map[string]any{"log_index": index, "bulk_revocation": x},
 		"revoked  %s of %s %s from log index %d on (recorded at log index %d)",
-		cli.Count(int(x.Entries), "certificate"), x.Scope, cmp.Or(s.orgName(c), x.Target), x.From, index), nil
+		cli.Count(int(x.Entries), "certificate"), x.Scope, cmp.Or(s.orgName(c), x.Target), x.From, index)
+	if c.Scope == ledger.ScopeLineKey {
+		summary.Add("This does not reach roles, call rights, activations or CA-issued certificates that a line key has submitted.")
+		summary.Add("After a theft, go on with docs/guides/stolen-keys.md.")
+	}
+	return summary, nil
 }
 
 // orgName returns the name of the organisation that c revokes, or "" if it revokes something else.

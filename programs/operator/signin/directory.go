@@ -172,15 +172,15 @@ func (d *directory) publish(ctx context.Context, self oidc.Operator) error {
 	}
 	update := endpoints.Record{Services: []endpoints.Service{{ID: serviceID, Type: serviceType, URL: self.Issuer}}}
 	for _, jwk := range self.Keys {
-		if stale[jwk.KeyID] { // A key's id is its hash.
-			delete(stale, jwk.KeyID)
-			continue
-		}
 		key, err := endpoints.NewKey(jwk)
 		if err != nil {
 			return err
 		}
-		update.Keys = append(update.Keys, key)
+		delete(stale, jwk.KeyID)
+		// The id proves nothing, because a thief of the service key can publish another key under it.
+		if !slices.ContainsFunc(old.Keys, func(k endpoints.Key) bool { return maps.Equal(k, key) }) {
+			update.Keys = append(update.Keys, key)
+		}
 	}
 	if old.Service(serviceID) == self.Issuer && len(update.Keys)+len(stale) == 0 {
 		return nil

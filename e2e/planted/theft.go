@@ -1,0 +1,36 @@
+package main
+
+// theftBugs each break the second promise in docs/concepts/promises.md. The search must find them by itself.
+var theftBugs = []bug{
+	theft("thief-fails-vote", "the vote on admins ignores statuses in advance", "ledger/state/orgchange.go",
+		"checkNoIdentity(c.Organisation, ledger.Sum(spki))", "checkUnpublished(c.Organisation, spki)"),
+	theft("thief-fills-keys", "a thief's keys do not count against the new admins", "ledger/state/orgchange.go",
+		"max(k.LogIndex, k.Decision) >= since", "(true || since > 0)"),
+	theft("lower-index-refused", "a bulk revocation can be repeated with a lower index",
+		"ledger/state/bulkrevocation.go", "case firstUncovered(", "case false && firstUncovered("),
+	theft("second-thief-stays", "a thief cannot fail the members' second revocation of an organisation",
+		"ledger/state/bulkrevocation.go", "ScopeOrganisation && by == ledger.ByQuorum:", "ScopeOrganisation && false:"),
+	theft("disabled-ca-registers", "a CA that is disabled with its organisation cannot be registered again",
+		"ledger/state/ca.go", "r.needsCountersignature(r.keys[id])", "len(r.bulkRevocations(id[:])) > 0"),
+	theft("foreign-device-lost", "a foreign device can be published again after its operator's revocation",
+		"ledger/state/foreign.go", "s.registry.bulkRevocations(k.Owner[:])", "nil"),
+	theft("suspended-keeps-roaming", "a suspended operator can suspend its link",
+		"ledger/state/call.go", "onlySuspended && suspendsLink", "onlySuspended && false && suspendsLink"),
+	theft("rotation-ends-links", "a link from before a bulk revocation's index survives",
+		"slicing/records.go", "if r.From <= created {", "if true {"),
+	theft("revoked-keeps-anchors", "an organisation's bulk revocation ends its anchors",
+		"slicing/records.go", "[][]byte{id, k.Owner[:]}", "[][]byte{id}"),
+	theft("ended-keeps-roaming", "an ended operator stops roaming",
+		"slicing/records.go", "if ended {", "if ended && false {"),
+}
+
+func theft(name, promise, file, from, to string) bug {
+	return bug{
+		name:    name,
+		promise: promise,
+		file:    file,
+		edits:   []edit{{from, to}},
+		pkg:     "e2e/theft",
+		run:     "TestThiefIsEvicted",
+	}
+}
