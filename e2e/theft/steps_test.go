@@ -115,6 +115,11 @@ func (w *world) restoreQuotas() {
 		QuotaTotal:   new(before.QuotaTotal + used.Total),
 		AllowanceMiB: new(before.AllowanceMiB + (bytes+1<<19)>>20),
 	}))
+	// A thief needs 50,000 blocks to use up the daily work, so the search only checks that its work no longer counts.
+	used = records[record.Usage](w, record.KindUsage, id[:])[string(id[:])]
+	if used.Day == ledger.MillisOf(w.now).Day() && used.Work > 0 {
+		w.fail("%d units of work from before the vote still count", used.Work)
+	}
 }
 
 func (w *world) withdrawProposals() {

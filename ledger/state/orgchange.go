@@ -263,6 +263,19 @@ func enactOrganisationChange(e *enactment, c *ledger.OrganisationChange) (*reaso
 		}
 	}
 	e.changeOrganisation(c, e.by)
+	if c.AllowanceMiB == nil {
+		return nil, nil
+	}
+	// No vote can raise the limit on daily work. A thief that has used it up could otherwise keep the owner from
+	// removing its token keys until the next day.
+	u, err := e.st.records.usage(c.Organisation[:], e.head.Time.Day())
+	if err != nil {
+		return nil, err
+	}
+	if u.Work > 0 {
+		u.Work = 0
+		e.st.records.setUsage(c.Organisation[:], u)
+	}
 	return nil, nil
 }
 
