@@ -216,10 +216,11 @@ func cautiousFacts(a, b wire.KeyFacts) wire.KeyFacts {
 	}
 }
 
-// BatchKeys returns the ids of the key records for which a batch has published a certificate. The list is unverified,
-// so it has every key that one of [Client.Sources] reports.
+// BatchKeys returns the ids of the key records for which a batch has published a certificate. A node can leave keys
+// out, so the list has every key that one of [Client.Sources] reports and proves.
 func (c *Client) BatchKeys(ctx context.Context, id ledger.BatchID) (keys []ledger.Hash, _ error) {
 	seen := map[ledger.Hash]bool{}
+	inBatch := func(c DeviceCertificate) bool { return c.Effects.Batch != nil && *c.Effects.Batch == id }
 	for _, source := range c.Sources() {
 		var some []ledger.Hash
 		err := source.Retry(ctx, func() (err error) {
@@ -229,10 +230,21 @@ func (c *Client) BatchKeys(ctx context.Context, id ledger.BatchID) (keys []ledge
 		if err != nil {
 			return nil, err
 		}
-		for _, key := range some {
-			if !seen[key] {
-				seen[key] = true
-				keys = append(keys, key)
+		some = slices.DeleteFunc(some, func(key ledger.Hash) bool { return seen[key] })
+		for part := range slices.Chunk(some, wire.MaxKeys) {
+			var devices []*Device
+			err := source.Retry(ctx, func() (err error) {
+				devices, err = source.Devices(ctx, part)
+				return err
+			})
+			if err != nil {
+				return nil, err
+			}
+			for _, d := range devices {
+				if d != nil && !seen[d.Key] && slices.ContainsFunc(d.Certificates, inBatch) {
+					seen[d.Key] = true
+					keys = append(keys, d.Key)
+				}
 			}
 		}
 	}

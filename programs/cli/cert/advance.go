@@ -66,11 +66,14 @@ func (x *changing) listing(
 	ctx context.Context, owner ledger.OrgID, cert *profile.Certificate,
 ) (*ledger.CRLListing, error) {
 	if x.cas == nil {
-		all, err := x.c.Registry().Authorities(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("listing the CAs: %w", err)
+		x.cas = []client.Authority{}
+		for _, source := range x.c.Sources() { // One node could leave a CA out.
+			some, err := source.Registry().Authorities(ctx)
+			if err != nil {
+				return nil, fmt.Errorf("listing the CAs: %w", err)
+			}
+			x.cas = append(x.cas, some...)
 		}
-		x.cas = append([]client.Authority{}, all...)
 	}
 	for _, ca := range x.cas {
 		if ca.Owner != owner {
