@@ -257,8 +257,10 @@ func awaitStatus(ctx context.Context, address string, der []byte, status int) er
 		return err
 	}
 	req.Header.Set(gateway.HeaderCertificate, url.PathEscape(string(ca.EncodeCertificate(der))))
+	web := outbound.Named()
+	defer web.CloseIdleConnections()
 	for ; ; time.Sleep(2 * time.Millisecond) {
-		resp, err := outbound.Named().Do(req)
+		resp, err := web.Do(req)
 		if err != nil {
 			return err
 		}

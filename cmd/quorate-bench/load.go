@@ -38,7 +38,9 @@ func ocspRequest(ctx context.Context, method, host string, der []byte) *http.Req
 
 // askOCSP sends an OCSP request with a normal HTTP client, and returns the response's header and body.
 func askOCSP(ctx context.Context, method, host string, der []byte) (http.Header, []byte, error) {
-	resp, err := outbound.Named().Do(ocspRequest(ctx, method, host, der))
+	web := outbound.Named()
+	defer web.CloseIdleConnections()
+	resp, err := web.Do(ocspRequest(ctx, method, host, der))
 	if err != nil {
 		return nil, nil, err
 	}

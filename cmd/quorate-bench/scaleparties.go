@@ -201,12 +201,14 @@ func (b *scaleBench) startOne(p *party) error {
 	if err != nil {
 		return err
 	}
-	if p.process, err = startProcess(b.ctx, cmd, outbound.Named(), "http://"+p.monitor+"/healthz"); err != nil {
+	web := outbound.Named()
+	defer web.CloseIdleConnections()
+	if p.process, err = startProcess(b.ctx, cmd, web, "http://"+p.monitor+"/healthz"); err != nil {
 		return err
 	}
 	return p.process.await(b.ctx, "readiness", func() bool {
 		isNode := p == b.member || p == b.replica
-		return healthy(b.ctx, outbound.Named(), "http://"+p.monitor+"/readyz") && (!isNode || b.logSize(p) > 0)
+		return healthy(b.ctx, web, "http://"+p.monitor+"/readyz") && (!isNode || b.logSize(p) > 0)
 	})
 }
 
@@ -248,7 +250,9 @@ func (b *scaleBench) logSize(node *party) uint64 {
 
 // viewTime returns the time of the ledger state that a daemon has, in Unix seconds, or 0 if it does not say.
 func (b *scaleBench) viewTime(p *party) float64 {
-	page, _ := outbound.Get(b.ctx, outbound.Named(), "http://"+p.monitor+"/metrics", maxBody)
+	web := outbound.Named()
+	defer web.CloseIdleConnections()
+	page, _ := outbound.Get(b.ctx, web, "http://"+p.monitor+"/metrics", maxBody)
 	_, page, _ = bytes.Cut(page, []byte("\nquorate_view_timestamp_seconds "))
 	page, _, _ = bytes.Cut(page, []byte("\n"))
 	seconds, _ := strconv.ParseFloat(string(page), 64)

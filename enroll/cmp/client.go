@@ -94,6 +94,7 @@ func (c *Client) exchange(ctx context.Context, der []byte) (*message, error) {
 	client := c.HTTP
 	if client == nil {
 		client = outbound.Named()
+		req.Close = true // Nothing would use the connection again.
 	}
 	resp, err := client.Do(req)
 	if err != nil {

@@ -60,26 +60,26 @@ func New(cfg Config) *http.Client {
 }
 
 // Named returns a client for a server that the user has named, at any address. It gives up after two minutes and
-// follows no redirect. All such clients share their connections, and use the environment's proxy.
+// follows no redirect. It uses the environment's proxy. Each client has its own connections, so keep it for further
+// requests.
 func Named() *http.Client {
-	return WithoutRedirects(&http.Client{Transport: namedTransport, Timeout: 2 * time.Minute})
+	return WithoutRedirects(&http.Client{Transport: NamedTransport(), Timeout: 2 * time.Minute})
 }
 
-// NamedTransport returns the transport of [Named]. Use it in place of http.DefaultTransport, and clone it before any
-// change.
+// NamedTransport returns a new transport like that of [Named]. Use it in place of http.DefaultTransport.
 //
 // It differs from the default in that it closes an HTTP/2 connection that does not answer a ping. A request that times
 // out leaves such a connection in use, so all later requests would go to a lost machine until TCP gives up.
-func NamedTransport() *http.Transport { return namedTransport }
-
-var namedTransport = &http.Transport{
-	Proxy:               http.ProxyFromEnvironment,
-	DialContext:         (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
-	MaxIdleConns:        100,
-	IdleConnTimeout:     90 * time.Second,
-	TLSHandshakeTimeout: 10 * time.Second,
-	ForceAttemptHTTP2:   true,
-	HTTP2:               &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 10 * time.Second},
+func NamedTransport() *http.Transport {
+	return &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
+		MaxIdleConns:        100,
+		IdleConnTimeout:     90 * time.Second,
+		TLSHandshakeTimeout: 10 * time.Second,
+		ForceAttemptHTTP2:   true,
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 10 * time.Second},
+	}
 }
 
 // Get returns the body of a URL. It fails unless the status is 200 and the body has at most limit bytes.

@@ -239,7 +239,9 @@ func (j *joinFlags) askOwnNode(config string) string {
 	if err != nil {
 		return err.Error()
 	}
-	h, err := cli.FetchHealth(j.Cmd.Context(), outbound.Named(), file.NodeURL(), "")
+	web := outbound.Named()
+	defer web.CloseIdleConnections()
+	h, err := cli.FetchHealth(j.Cmd.Context(), web, file.NodeURL(), "")
 	if err != nil {
 		return fmt.Sprintf("Its node must run, but does not answer at %s. Start it with: quorate serve --config %s",
 			file.NodeURL(), quote(config))

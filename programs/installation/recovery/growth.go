@@ -130,6 +130,7 @@ func healthAt(ctx context.Context, address string) (h wire.Health) {
 	if err != nil {
 		return h
 	}
+	req.Close = true // Nothing would use the connection again.
 	if resp, err := outbound.Named().Do(req); err == nil {
 		defer resp.Body.Close()
 		_ = json.NewDecoder(io.LimitReader(resp.Body, maxHealth)).Decode(&h) // Another program may have the port.
