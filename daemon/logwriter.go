@@ -18,7 +18,7 @@ const (
 // than logPatience, no caller waits again until the reader has caught up. Lines that exceed the backlog are dropped.
 type logWriter struct {
 	out           io.Writer
-	reportDropped func(lines int) // writes directly to out
+	reportDropped func(lines int) // writes directly to out; may be nil
 
 	mu      sync.Mutex
 	writing bool // drain is running
@@ -75,7 +75,7 @@ func (w *logWriter) drain() {
 		for _, line := range lines {
 			_, _ = w.out.Write(line) // There is no other place to report the error.
 		}
-		if dropped > 0 {
+		if dropped > 0 && w.reportDropped != nil {
 			w.reportDropped(dropped)
 		}
 	}

@@ -154,6 +154,9 @@ func (s *Settings) LogsJSON() bool { return s.LogFormat == "json" }
 // Logger returns a logger that writes to w with the configured level and format. If w blocks, the logger waits for one
 // second. It then keeps 1 MiB of lines for w, and counts those that it drops.
 func (s *Settings) Logger(w io.Writer) *slog.Logger {
+	if unblocked, ok := w.(*logWriter); ok {
+		w = unblocked.out // That writer would drop lines without counting them in the log.
+	}
 	direct := s.blockingLogger(w)
 	return s.blockingLogger(&logWriter{out: w, reportDropped: func(lines int) {
 		direct.Error("dropped log lines, because the log was not being read", "lines", lines)

@@ -172,6 +172,8 @@ var (
 		"A running service uses the database. Stop it first.")
 	DatabaseNotMoved = code(1625, "database-not-moved",
 		"The database cannot be moved to this PostgreSQL server. The service keeps its old database.")
+	DatabaseUnavailable = code(1634, "database-unavailable",
+		"The service cannot write to its database.")
 	DatabaseTooNew = code(1635, "database-too-new",
 		"A newer release has migrated the database. Run that release, or restore a backup from before the upgrade.")
 	CannotMove = code(1626, "cannot-move",

@@ -172,6 +172,8 @@ var (
 		"No rule of the gateway admits the peer.")
 	PeerDeactivated = code(956, "peer-deactivated",
 		"The holder's activation of the device is suspended or revoked.")
+	PeerBacklog = code(957, "peer-backlog",
+		"An IPsec peer has left too many of the security gateway's requests waiting. It can connect again.")
 	TrustStoreNotCA = code(960, "trust-store-not-ca",
 		"Only CA certificates belong in a trust store, because nothing there is checked for revocation. Use forward auth for self-issued certificates.")
 	TrustStoreUnregistered = code(961, "trust-store-unregistered",

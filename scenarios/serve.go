@@ -56,6 +56,12 @@ func (s *Session) NewDaemon(settings daemon.Settings, log *slog.Logger) (*daemon
 	if err != nil {
 		return nil, err
 	}
+	daemon.UnblockOutput(s.Cmd.Root())
+	stop := daemon.SurviveHangups(d.Log)
+	d.OnClose(func() error {
+		stop()
+		return nil
+	})
 	if s.policy != nil {
 		s.policy.Monitor(d)
 	}

@@ -14,7 +14,7 @@ var silenceBugs = []bug{
 		[]edit{{"` FOR KEY SHARE`", "``"}}, "e2e/silence", "TestUnusableDatabase"},
 	{"no-http2-pings", "a daemon leaves a dead HTTP/2 connection", "internal/outbound/outbound.go",
 		[]edit{{"SendPingTimeout: 10 * time.Second, ", ""}}, "e2e/silence", "TestWebhook/restarts"},
-	{"hangup-stops-daemon", "a daemon survives SIGHUP", "programs/cli/daemon.go",
+	{"hangup-stops-daemon", "a daemon survives SIGHUP", "daemon/process.go",
 		[]edit{{"signal.Reset(syscall.SIGHUP)", ""}}, "e2e/silence", "TestHangup"},
 	{"key-only-in-journal", "a stolen key stays refused if a failover loses its certificate", "enroll/follow.go",
 		[]edit{{"if !inJournal {", "if inJournal {"}}, "enroll", "TestStolenKeyOfALostCertificate"},

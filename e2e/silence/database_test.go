@@ -104,6 +104,7 @@ func TestSlowWorkFinishes(t *testing.T) {
 
 // TestUnusableDatabase checks the probes of a service whose database answers, but cannot record a certificate.
 func TestUnusableDatabase(t *testing.T) {
+	testtier.Soak(t)
 	t.Parallel()
 	s, direct := newServiceOnPostgreSQL(t)
 	p := s.start(t)
@@ -152,7 +153,8 @@ func TestUnusableDatabase(t *testing.T) {
 	execute(t, db, `ALTER DATABASE postgres SET default_transaction_read_only = on`)
 	again := exec.CommandContext(t.Context(), p.cmd.Path, p.cmd.Args[1:]...)
 	out, err := again.CombinedOutput()
-	if again.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "the database is read-only; start") {
+	explained := strings.Contains(string(out), "the database is read-only; start")
+	if again.ProcessState.ExitCode() != 1 || !explained || !strings.Contains(string(out), "database-unavailable") {
 		t.Errorf("a start with a read-only database: %v: %s", err, out)
 	}
 }

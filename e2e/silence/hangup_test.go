@@ -4,12 +4,16 @@ package silence
 
 import (
 	"bytes"
+	"context"
 	"os"
+	"os/exec"
 	"os/signal"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestHangup checks that a daemon still serves after SIGHUP.
@@ -29,4 +33,36 @@ func TestHangup(t *testing.T) {
 		eventually(t, "the service issues", s.enrol)
 	}
 	p.terminate(t)
+}
+
+// TestFullPipe checks that a daemon whose output nobody reads still obeys SIGTERM, and still exits after an error.
+func TestFullPipe(t *testing.T) {
+	testtier.Soak(t)
+	t.Parallel()
+	s := newService(t)
+	first := s.start(t)
+	first.terminate(t)
+	unread, full, err := os.Pipe()
+	testkit.Check(t, err)
+	defer unread.Close()
+	defer full.Close()
+	testkit.Check(t, full.SetWriteDeadline(time.Now().Add(time.Second)))
+	_, _ = full.Write(make([]byte, 16<<20)) // It fills the pipe, and then times out.
+
+	ctx, cancel := context.WithTimeout(t.Context(), forEver)
+	defer cancel()
+	start := func() *exec.Cmd {
+		cmd := exec.CommandContext(ctx, first.cmd.Path, first.cmd.Args[1:]...)
+		cmd.Stdout, cmd.Stderr = full, full
+		testkit.Check(t, cmd.Start())
+		return cmd
+	}
+	running := start()
+	eventually(t, "the service issues", s.enrol)
+	second := start()
+	if err := second.Wait(); second.ProcessState.ExitCode() <= 0 {
+		t.Errorf("a second daemon for the same folder ended with %v, want an exit code", err)
+	}
+	testkit.Check(t, running.Process.Signal(syscall.SIGTERM))
+	testkit.Check(t, running.Wait())
 }

@@ -7,13 +7,11 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
 )
 
 // A daemonConfig is a configuration that embeds daemon.Settings.
@@ -27,8 +25,7 @@ type daemonConfig interface {
 // RunDaemon makes cmd run a daemon, and adds the flags --config, --check and --probe. It passes the configuration
 // that read returns to run.
 //
-// The daemon survives SIGHUP, which many hooks send after they have renewed a certificate or rotated a log. It exits
-// with [ExitUsage] only if a restart would not help.
+// The daemon survives SIGHUP. It exits with [ExitUsage] only if a restart would not help.
 func RunDaemon[Config daemonConfig](
 	cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error,
 ) {
@@ -41,14 +38,9 @@ func RunDaemon[Config daemonConfig](
 		if err := Needs(map[string]string{"config": *file}); err != nil {
 			return err
 		}
-		hangups := make(chan os.Signal, 1)
 		if !*probe && !*checkOnly {
 			AbortOnPanic()
-			signal.Reset(syscall.SIGHUP) // Main would cancel the command.
-			// With signal.Ignore, the hooks and reload commands of a daemon would ignore the signal too.
-			signal.Notify(hangups, syscall.SIGHUP)
-			defer close(hangups)
-			defer signal.Stop(hangups)
+			daemon.UnblockOutput(cmd.Root())
 		}
 		cfg, err := read(*file)
 		if err != nil {
@@ -64,7 +56,8 @@ func RunDaemon[Config daemonConfig](
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid\n", *file)
 			return nil
 		}
-		go logHangups(hangups, cfg.Logger(cmd.ErrOrStderr()))
+		stop := daemon.SurviveHangups(cfg.Logger(cmd.ErrOrStderr()))
+		defer stop()
 		err = run(cmd, cfg)
 		if errors.Is(err, fs.ErrPermission) {
 			err = input.Usage(err) // A restart would not help.
@@ -76,12 +69,5 @@ func RunDaemon[Config daemonConfig](
 		// A log collector would drop a last line that is not JSON.
 		cfg.Logger(cmd.ErrOrStderr()).Error("exiting", "error", text, "exit_code", code)
 		return Exit(code)
-	}
-}
-
-// logHangups tells the sender of each SIGHUP that it has reloaded nothing.
-func logHangups(hangups <-chan os.Signal, log *slog.Logger) {
-	for range hangups {
-		log.Warn("ignoring SIGHUP; a renewed TLS certificate needs no signal, and most settings need a restart")
 	}
 }

@@ -62,7 +62,7 @@ func Main(root *cobra.Command) int {
 	}
 	code, text := exitStatus(err, ctx.Err() != nil)
 	if text != "" {
-		fmt.Fprintln(os.Stderr, root.Name()+": "+text)
+		fmt.Fprintln(root.ErrOrStderr(), root.Name()+": "+text)
 	}
 	return code
 }

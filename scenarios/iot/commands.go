@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -67,11 +66,12 @@ func (f *bridgeFlags) run(s *scenarios.Session, _ []string) error {
 		return err
 	}
 	cfg.Submitter, cfg.Ledger = &client.Caller{Client: s.Client, Signer: signer}, s.Ledger
-	cfg.Log = slog.New(slog.NewTextHandler(s.Cmd.ErrOrStderr(), nil))
+	var settings daemon.Settings
 	if s.JSON {
-		cfg.Log = slog.New(slog.NewJSONHandler(s.Cmd.ErrOrStderr(), nil))
+		settings.LogFormat = "json"
 	}
-	d, err := s.NewDaemon(daemon.Settings{}, cfg.Log)
+	cfg.Log = settings.Logger(s.Cmd.ErrOrStderr())
+	d, err := s.NewDaemon(settings, cfg.Log)
 	if d == nil {
 		return err
 	}

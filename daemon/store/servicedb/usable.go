@@ -51,8 +51,9 @@ func checkKnown(version int64) error {
 	return nil
 }
 
-// Ready returns nil if a service can use its open database now. Anybody may read the error, so it leaves out the
-// driver's message, which may name a user or a host.
+// Ready returns nil if a service can use its open database now. It fails with reason.DatabaseUnavailable or
+// reason.DatabaseTooNew. Anybody may read the error, so it leaves out the driver's message, which may name a user or a
+// host.
 func Ready(ctx context.Context, db *store.DB) error {
 	query := selectVersion
 	if !db.IsSQLite() {
@@ -63,10 +64,10 @@ func Ready(ctx context.Context, db *store.DB) error {
 	var version int64
 	err := db.QueryRowContext(ctx, query).Scan(&version)
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == readOnlyTransaction {
-		return errors.New("the database is read-only")
+		return reason.New(reason.DatabaseUnavailable, "the database is read-only")
 	}
 	if err != nil {
-		return errors.New("the database does not answer")
+		return reason.New(reason.DatabaseUnavailable, "the database does not answer")
 	}
 	return checkKnown(version)
 }

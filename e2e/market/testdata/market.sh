@@ -63,6 +63,8 @@ provider() {
 		--signer "$2/service.key" --cosigner "$2/gateway.key" --tls-cert "$3/cert.pem" --tls-key "$2/gateway.key" \
 		>"$2/serve.log" 2>&1 &
 	await grep -q '^Listening' "$2/serve.log"
+	kill -HUP $! # The adapter must survive that.
+	await grep -q 'ignoring SIGHUP' "$2/serve.log"
 }
 AT_ONE=$(openssl rand -hex 16) AT_TWO=$(openssl rand -hex 16)
 provider op-one . ACME-000001 "$AT_ONE"
