@@ -36,6 +36,9 @@ func recordCertifiedKey(tx *mirror.Tx, e *mirror.Entry) error {
 	if e.Certificate == nil {
 		return nil
 	}
+	if err := recordGroups(tx, e); err != nil {
+		return err
+	}
 	key := ledger.Sum(e.Certificate.SPKI)
 	ids := key[:]
 	if device := e.Op.Effects.Device; device != nil {
@@ -81,6 +84,7 @@ func (r report) record(t *store.Tx, now time.Time) {
 		ON CONFLICT DO NOTHING`, r.key, r.device, now.UnixMilli(), now.Add(sweepPause).UnixMilli())
 	if added {
 		r.sweep(t, now)
+		r.suspect(t, now.UnixMilli())
 	}
 }
 

@@ -3,12 +3,14 @@ package enroll_test
 import (
 	"crypto"
 	"crypto/elliptic"
+	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
@@ -22,7 +24,7 @@ func TestOneClientCannotHarmOthers(t *testing.T) {
 	run := func(t *testing.T, f *fixture) {
 		for _, test := range []func(*fixture){
 			testCompromise, testRevokedBeforeTheReport, testRevocationRights, testCopiedRequests, testReusedID,
-			testFamilySize, testRevocationIsRepeated, testLimits,
+			testFamilySize, testRevocationIsRepeated, testLostRenewals, testLimits,
 		} {
 			test(f)
 		}
@@ -173,6 +175,68 @@ func TestStolenKeyOfALostCertificate(t *testing.T) {
 	_, err = f.Issue(ctx, f.request(device))
 	f.wantCode("a request by the device's key", err, reason.KeyRevokedAsCompromised)
 	f.issue(f.requestFor(nil, retired.PublicKey, "b.op-one.example"))
+}
+
+// testLostRenewals lets the database lose a thief's renewals, for each way of reporting the theft.
+func testLostRenewals(f *fixture) {
+	ctx := f.t.Context()
+	lose := func(certs ...*x509.Certificate) {
+		for _, cert := range certs {
+			testkit.Must(f.cfg.DB.Exec(`DELETE FROM enroll_requests WHERE serial = $1`, cert.SerialNumber.Text(16)))
+		}
+	}
+	server := func(label string) (credential string, _ *x509.Certificate) {
+		name := label + ".lost.op-one.example"
+		c, holder := f.holder(enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, name)})
+		return c.ID, f.issue(f.request(holder, name))
+	}
+	identity := f.device("ACME-LOST")
+	ofDevice := f.next(identity)
+	_, ofServer := server("reported")
+	_, lostToo := server("lost-too")
+	credential, ofCredential := server("credential")
+	_, otherServer := server("other")
+	otherDevice := f.next(f.device("ACME-OTHER"))
+	genuine := f.next(identity)
+	ofThief := []*x509.Certificate{f.issue(f.requestFor(nil, ofServer.PublicKey, "same-key.op-one.example"))}
+	for _, stolen := range []*x509.Certificate{ofDevice, ofServer, lostToo, ofCredential} {
+		renewal := f.next(stolen)
+		ofThief = append(ofThief, renewal, f.next(renewal))
+	}
+	// The thief hides a trace.
+	testkit.Check(f.t, f.Revoke(ctx, f.authenticate(ofCredential), ofCredential.SerialNumber, ledger.Superseded))
+	lose(ofThief...)
+	lose(lostToo, otherServer, otherDevice)
+
+	testkit.Check(f.t, f.Revoke(ctx, nil, ofDevice.SerialNumber, ledger.KeyCompromise))
+	testkit.Check(f.t, f.Revoke(ctx, nil, ofServer.SerialNumber, ledger.KeyCompromise))
+	testkit.Must(f.Credentials().Revoke(ctx, credential, true))
+	testkit.Must(f.cfg.Publisher.Revoke(ctx, []client.Revocation{{
+		LogIndex: testkit.Must(f.net.Client.Find(ctx, lostToo.Raw)).LogIndex,
+		Key:      ledger.Sum(lostToo.RawSubjectPublicKeyInfo),
+		Reason:   ledger.KeyCompromise,
+	}}))
+	f.eventually("the service has read the report", func() bool {
+		key := fmt.Sprintf("%x", sha256.Sum256(lostToo.RawSubjectPublicKeyInfo))
+		return f.cfg.DB.QueryRow(`SELECT 1 FROM enroll_compromised_keys WHERE key_id = $1`, key).Scan(new(int)) == nil
+	})
+	var blocks int
+	f.eventually("no group is suspect", func() bool {
+		var waiting, all int
+		testkit.Check(f.t, f.cfg.DB.QueryRow(`SELECT COUNT(CASE WHEN created > $1 THEN 1 END), COUNT(*)
+			FROM enroll_suspects`, f.cfg.Mirror.AsOf().UnixMilli()).Scan(&waiting, &all))
+		if waiting > 0 { // The time of an idle ledger advances only twice a minute.
+			blocks++
+			f.issue(f.request(nil, fmt.Sprintf("block-%d.op-one.example", blocks)))
+		}
+		return all == 0
+	})
+	f.awaitRevoked(ofThief...)
+	for i, cert := range []*x509.Certificate{genuine, otherServer, otherDevice} {
+		if f.status(cert) != ledger.Good {
+			f.t.Errorf("bystander %d is revoked", i)
+		}
+	}
 }
 
 // The thief renews, and then hides the trace by revoking the stolen certificate.

@@ -271,6 +271,8 @@ func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) 
 				AND refusal = 0 AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`,
 				id, reasonPrivilegeWithdrawn, now)
 			scheduled += issued
+			suspectHolders(t, `SELECT holder FROM enroll_requests WHERE credential <> '' AND credential = $1
+				UNION `+imported.HoldersOf, id, now)
 		}
 	})
 	return scheduled, err

@@ -15,10 +15,10 @@ import (
 // unless a closed credential lists them. Another vendor's identities need no check, because their names lie in that
 // vendor's namespaces.
 
-const identitiesHook = "names-and-keys"
+const identitiesHook = "names-keys-and-holders"
 
 // Hook returns the hook that Config.Mirror must have. It records the host names of the operator's published devices,
-// and the keys that the operator has certified.
+// and the keys and holders that the operator has certified.
 func Hook(operator ledger.OrgID) mirror.Hook {
 	return mirror.Hook{Name: identitiesHook, Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
 		p := ledger.PublicationOf(e.Args)

@@ -163,6 +163,11 @@ func (s *Service) Run(ctx context.Context) {
 	})
 	if s.cfg.Destination == nil {
 		wg.Go(func() {
+			daemon.Every(ctx, s.cfg.Logger, "revoke lost renewals", maintenancePause, func(ctx context.Context) error {
+				return drain(ctx, lostCertificates{s}.revoke)
+			})
+		})
+		wg.Go(func() {
 			daemon.Every(ctx, s.cfg.Logger, "check foreign devices", maintenancePause, func(ctx context.Context) error {
 				return drain(ctx, s.checkForeign)
 			})

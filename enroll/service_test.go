@@ -107,6 +107,9 @@ func newFixture(t *testing.T) *fixture { return newFixtureOn(t, storetest.SQLite
 func newFixtureOn(t *testing.T, db *store.DB) *fixture {
 	f := &fixture{t: t, net: operatorstest.Start(t, 1), db: db}
 	op := f.net.OpOne
+	// That service has another database, so it would take all certificates of this one for lost ones.
+	testkit.Must(op.Env.DB.Exec(`CREATE TRIGGER suspect_nobody BEFORE INSERT ON enroll_suspects
+		BEGIN SELECT RAISE(IGNORE); END`))
 	chain := op.Env.Issuer.Chain()
 	key, err := keystore.Open(op.Env.Path(op.Config.CA.Key))
 	testkit.Check(t, err)

@@ -197,6 +197,9 @@ const ofCredential = `(credential <> '' AND credential = $1
 const FamiliesOf = `SELECT '` + renewalPrefix + `' || issuer || '/' || serial FROM imported_certificates
 	WHERE ` + ofCredential
 
+// HoldersOf is an SQL query for the [Holder] of each imported certificate of the credential $1.
+const HoldersOf = `SELECT holder FROM imported_certificates WHERE ` + ofCredential
+
 // RevokeCredential revokes the valid certificates that are attached to a credential or that its ACME accounts have
 // ordered, and returns their number. If an import later brings a certificate that the credential had by now, the import
 // revokes it. Call RevokeCredential before the transaction locks the credential.
