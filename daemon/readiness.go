@@ -95,6 +95,12 @@ func (d *Daemon) Needs(component string, checks ...string) {
 	d.readiness.needs[component] = append(d.readiness.needs[component], checks...)
 }
 
+// Passes reports whether /readyz/COMPONENT would answer 200, or /readyz if component is "". A check must not call it.
+func (d *Daemon) Passes(component string) bool {
+	report, known := d.readiness.report(component, time.Second)
+	return known && report.Ready
+}
+
 // WaitReady returns once all checks pass, except warnings and those that it names. If ctx ends first, the error shows
 // the checks.
 func (d *Daemon) WaitReady(ctx context.Context, except ...string) error {

@@ -25,7 +25,7 @@ import (
 )
 
 // TestSSHAgent is the row for the connections from a service to the SSH agent that has its CA's key.
-func TestSSHAgent(t *testing.T) { row{start: startSSHAgent, gate: []fault{refuses}}.run(t) }
+func TestSSHAgent(t *testing.T) { row{start: startSSHAgent}.run(t) }
 
 // TestPKCS11 is the row for a service whose CA's key is in a module that talks to its device through a socket. Only the
 // soak runs it, because it needs a build with cgo.

@@ -19,7 +19,7 @@ import (
 )
 
 // TestPostgreSQL is the row for the connections from a service to its database.
-func TestPostgreSQL(t *testing.T) { row{start: startPostgreSQL, gate: []fault{restarts}}.run(t) }
+func TestPostgreSQL(t *testing.T) { row{start: startPostgreSQL, gate: []fault{refuses}}.run(t) }
 
 // newServiceOnPostgreSQL is like newService, and also returns the URL of the service's database.
 func newServiceOnPostgreSQL(t *testing.T) (_ *service, direct string) {

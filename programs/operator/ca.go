@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -111,10 +110,9 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	if c.homeDomain.Store(""); cfg.CA.HomeDomain == "" {
 		s.followHomeDomain(c)
 	}
-	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
 	set := issuers.Config{
 		DB:       s.Env.DB,
-		Instance: host + ":" + cfg.Dir,
+		Instance: cfg.instanceName(),
 		Chain:    chain,
 		Key:      cfg.CA.Key,
 		Prepare:  c.prepare,

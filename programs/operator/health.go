@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -86,4 +89,58 @@ func (s *Service) addCurrentCRLProbe() {
 		}
 		return daemon.CheckRecent(asOf, s.Now())
 	})
+}
+
+const (
+	compareInterval = 5 * time.Second // between two comparisons of an instance with the others
+	// databaseSeconds is PostgreSQL's time. With it, an instance whose clock is wrong cannot mislead the others.
+	databaseSeconds = `CAST(EXTRACT(EPOCH FROM now()) AS BIGINT)`
+)
+
+// deferToCurrentInstances makes /readyz/crl fail while this instance cannot sign a current CRL, and another instance
+// can and is ready. Kubernetes has one probe for a pod, so it cannot prefer /readyz/current_crl by itself.
+func (s *Service) deferToCurrentInstances(name string) {
+	var outdone atomic.Bool
+	s.Needs("crl", "best_crl")
+	s.Warning("best_crl", func(context.Context) error {
+		if outdone.Load() {
+			return errors.New("another instance signs current CRLs, and this one cannot; see /readyz/current_crl")
+		}
+		return nil
+	})
+	s.Go(func(ctx context.Context) {
+		daemon.Every(ctx, s.Log, "compare the instances' CRLs", compareInterval, func(ctx context.Context) error {
+			found, err := s.findBetterInstance(ctx, name)
+			outdone.Store(found) // After an error, this instance may be the best that is left.
+			return err
+		})
+	})
+}
+
+// findBetterInstance records whether this instance can take over the others' traffic, and reports whether another one
+// should take over its own. An instance withdraws its row before it reads the others. So if all lose the ledger, the
+// last one to notice stays ready.
+func (s *Service) findBetterInstance(ctx context.Context, name string) (bool, error) {
+	current := s.Passes("current_crl")
+	ready := s.Passes("")
+	ctx, cancel := context.WithTimeout(ctx, compareInterval)
+	defer cancel()
+	if current && ready {
+		_, err := s.Env.DB.ExecContext(ctx, `INSERT INTO current_instances (name, seen) VALUES ($1, `+databaseSeconds+`)
+			ON CONFLICT (name) DO UPDATE SET seen = excluded.seen`, name)
+		return false, err
+	}
+	_, err := s.Env.DB.ExecContext(ctx,
+		`DELETE FROM current_instances WHERE name = $1 OR ABS(`+databaseSeconds+` - seen) > $2`,
+		name, int64(3*compareInterval/time.Second))
+	if err != nil || current {
+		return false, err
+	}
+	return store.Found(s.Env.DB.QueryRowContext(ctx, `SELECT 1 FROM current_instances LIMIT 1`), new(int))
+}
+
+// instanceName names this instance in the database that it shares with others.
+func (c *Config) instanceName() string {
+	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
+	return host + ":" + c.Dir
 }

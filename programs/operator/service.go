@@ -131,6 +131,9 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	}
 	if !slices.Contains(cfg.Disabled, "crl") {
 		s.addCurrentCRLProbe()
+		if !s.Env.DB.IsSQLite() {
+			s.deferToCurrentInstances(cfg.instanceName())
+		}
 	}
 	// These listeners open last, so that no client sees a service with only some of its routes.
 	err = errors.Join(h.Listen(cfg.HTTPS, escapeOCSP(s.Env.HTTPS)), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP)))
@@ -272,7 +275,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 }
 
 func newNodeClient(timeout time.Duration, dial Dialer) *http.Client {
-	transport := outbound.NamedTransport().Clone()
+	transport := outbound.NamedTransport()
 	if dial != nil {
 		transport.DialContext = dial
 	}
