@@ -102,6 +102,8 @@ type StrongSwanConfig struct {
 	Socket      string   `json:"socket"`            // charon's VICI socket
 	Connections []string `json:"connections"`       // names in swanctl.conf; other connections are left alone
 	Issuers     []string `json:"issuers,omitempty"` // organisations whose CAs those trust; the default is the operator
+	// StatusProxy is the loopback address at which the gateway forwards charon's OCSP and CRL requests.
+	StatusProxy string `json:"status_proxy,omitempty"`
 }
 
 // ReadConfig reads and checks a configuration file.
@@ -140,6 +142,9 @@ func (c *Config) Check() error {
 		return errors.New("operator is required with files and with strongswan")
 	case c.StrongSwan != nil && (c.StrongSwan.Socket == "" || len(c.StrongSwan.Connections) == 0):
 		return errors.New("strongswan.socket and strongswan.connections are required")
+	case c.StrongSwan != nil && c.StrongSwan.StatusProxy != "" && !isLoopback(c.StrongSwan.StatusProxy):
+		return fmt.Errorf(`strongswan.status_proxy is %q; use "127.0.0.1:PORT", because it forwards anybody's requests`,
+			c.StrongSwan.StatusProxy)
 	case c.Light && (c.StrongSwan != nil || len(c.Hook) > 0 || c.Files != nil ||
 		c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy"):
 		return errors.New("a light gateway knows only certificates that it is shown, so it cannot use strongswan, hook, files or the format envoy")
@@ -169,8 +174,12 @@ func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), tru
 // isLocal reports whether an address is a Unix socket, or a loopback IP address with a port.
 func isLocal(address string) bool {
 	path, unix := strings.CutPrefix(address, "unix:")
+	return unix && path != "" || isLoopback(address)
+}
+
+func isLoopback(address string) bool {
 	ip, err := netip.ParseAddrPort(address)
-	return unix && path != "" || err == nil && ip.Addr().IsLoopback()
+	return err == nil && ip.Addr().IsLoopback()
 }
 
 func (c TLSProxyConfig) deviceConnections() int {

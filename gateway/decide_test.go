@@ -202,6 +202,9 @@ func TestConfigCheck(t *testing.T) {
 		"at least a minute":     func(c *Config) { c.MaxAge = "5s" },
 		"nothing to do":         func(c *Config) { c.ForwardAuth = nil },
 		"no effect on files":    func(c *Config) { c.ForwardAuth, c.Files = nil, &FilesConfig{} },
+		"forwards anybody's requests": func(c *Config) {
+			c.StrongSwan = &StrongSwanConfig{Socket: "s", Connections: []string{"c"}, StatusProxy: "0.0.0.0:8459"}
+		},
 		"crl_url": func(c *Config) {
 			c.Files = &FilesConfig{CAs: []CAConfig{{Chain: "c"}}, Bundle: "b", CRLs: "r"}
 		},

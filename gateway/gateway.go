@@ -49,7 +49,7 @@ type Gateway struct {
 	rules        atomic.Pointer[Rules] // the current ones; cfg has those of the start
 	rulesChanged chan struct{}         // wakes the tunnelWatcher
 	started      time.Time
-	http         *http.Client // fetches CRLs
+	http         *http.Client // fetches CRLs, and OCSP responses for charon
 	source       source
 	view         *mirror.Mirror // the same as source, or nil in a light gateway
 	metrics      metrics
@@ -115,8 +115,17 @@ func (g *Gateway) addParts() error {
 	}
 	if g.cfg.StrongSwan != nil {
 		w := newTunnelWatcher(g)
+		g.Check("strongswan", w.checkProxy)
 		g.Check("strongswan", w.checkConnections)
+		g.Check("strongswan", w.checkRound)
+		g.Check("strongswan", w.checkLists)
 		add("strongswan", w.watch)
+		if address := g.cfg.StrongSwan.StatusProxy; address != "" {
+			listener := daemon.Listener{Name: "status_proxy", Address: address, Limits: daemon.ForOneClient()}
+			if _, err := g.Listen(listener, w.proxy); err != nil {
+				return err
+			}
+		}
 	}
 	if len(g.cfg.Hook) > 0 {
 		add("hook", g.watchHook)

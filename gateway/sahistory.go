@@ -45,6 +45,7 @@ type ikeSA struct {
 	key        saKey
 	connection string
 	identity   string // the peer's IKE identity
+	queued     int    // how many requests charon has yet to send to the peer
 	// after is the last flush before the peer authenticated. It is zero if the gateway has not seen that happen.
 	after flush
 	// did is that of a certificate with this identity, once the gateway has checked the SA.
@@ -64,14 +65,21 @@ type saHistory struct {
 
 	sas       map[saKey]ikeSA
 	unchecked map[saKey]bool // the SAs that charon has reported since the gateway last checked them
+	// pending has the SAs that due has returned, or their successors, until they end or the gateway admits them.
+	pending map[saKey]bool
+	listed  int // the number of items in the last list, of all connections and in all states
 }
 
 func newSAHistory(connections []string) *saHistory {
-	return &saHistory{connections: connections, sas: map[saKey]ikeSA{}, unchecked: map[saKey]bool{}}
+	return &saHistory{connections: connections, sas: map[saKey]ikeSA{}, unchecked: map[saKey]bool{},
+		pending: map[saKey]bool{}}
 }
 
 // apply records an ike-updown, ike-rekey or list-sa event.
 func (h *saHistory) apply(event vici.Event) {
+	if event.Name == "list-sa" {
+		h.listed++
+	}
 	for _, connection := range h.connections {
 		section, ok := event.Message.Get(connection).(*vici.Message)
 		if !ok {
@@ -87,6 +95,9 @@ func (h *saHistory) apply(event vici.Event) {
 			successor, hasNew := section.Get("new").(*vici.Message)
 			if hasOld && hasNew {
 				h.add(connection, successor, h.sas[keyOf(old)].after)
+				if h.pending[keyOf(old)] {
+					h.pending[keyOf(successor)] = true
+				}
 				h.remove(keyOf(old))
 			}
 		case field(event.Message, "up") == "yes":
@@ -99,22 +110,30 @@ func (h *saHistory) apply(event vici.Event) {
 
 func (h *saHistory) add(connection string, section *vici.Message, after flush) {
 	key := keyOf(section)
-	h.sas[key] = ikeSA{key: key, connection: connection, identity: field(section, "remote-id"), after: after}
+	tasks, _ := section.Get("tasks-queued").([]string)
+	h.sas[key] = ikeSA{key: key, connection: connection, identity: field(section, "remote-id"), after: after,
+		queued: len(tasks)}
 	h.unchecked[key] = true
 }
 
 func (h *saHistory) remove(key saKey) {
 	delete(h.sas, key)
 	delete(h.unchecked, key)
+	delete(h.pending, key)
 }
 
 // relist calls list, which must apply an event for each SA that exists. It then forgets all other SAs.
 func (h *saHistory) relist(list func() error) error {
 	clear(h.unchecked)
+	h.listed = 0
 	if err := list(); err != nil {
 		return err
 	}
-	maps.DeleteFunc(h.sas, func(key saKey, _ ikeSA) bool { return !h.unchecked[key] })
+	for key := range h.sas {
+		if !h.unchecked[key] {
+			h.remove(key)
+		}
+	}
 	return nil
 }
 
@@ -125,17 +144,21 @@ func (h *saHistory) uncheckAll() {
 	}
 }
 
-// due returns the unchecked SAs, beginning with those whose DID is urgent.
-func (h *saHistory) due(urgent map[string]bool) []saKey {
-	var first, rest []saKey
+// due returns the unchecked SAs. They are pending from now on.
+func (h *saHistory) due() []saKey {
+	maps.Copy(h.pending, h.unchecked)
+	return slices.Collect(maps.Keys(h.unchecked))
+}
+
+// urgent returns the unchecked SAs whose DID has changed or is not known yet.
+func (h *saHistory) urgent(changed map[string]bool) []saKey {
+	var keys []saKey
 	for key := range h.unchecked {
-		if urgent[h.sas[key].did] {
-			first = append(first, key)
-		} else {
-			rest = append(rest, key)
+		if did := h.sas[key].did; did == "" || changed[did] {
+			keys = append(keys, key)
 		}
 	}
-	return append(first, rest...)
+	return keys
 }
 
 func keyOf(section *vici.Message) saKey {

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/strongswan/govici/vici"
 
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
@@ -22,6 +25,11 @@ const (
 	// catchUpTime is how long a gateway that starts with a stale view has to update it. After that, a stale view ends
 	// all SAs.
 	catchUpTime = 5 * time.Minute
+	// overtakingTime is how long newer revocations may hold up a check of all SAs, which must finish on a busy ledger.
+	overtakingTime = 500 * time.Millisecond
+	// maxQueuedTasks is how many of charon's requests a peer may leave waiting. charon names each in the SA's events
+	// and list item, and drops those once they exceed viciMaxLength, which takes about 35,000.
+	maxQueuedTasks = 5000
 	// noName is a filter that matches nothing, because swanctl.conf cannot give this name to a connection or a child.
 	noName = "{}"
 )
@@ -65,10 +73,24 @@ func sameParty(a, b *mirror.Certificate) bool {
 }
 
 // A tunnelWatcher terminates the SAs that the gateway refuses. Its history outlasts a connection to charon.
+//
+// It works in rounds. A round begins when there is something to do, and ends once each SA that was due has been
+// admitted or has ended. A peer that escapes by rekeying thus prolongs the round, which first pauses the statusProxy
+// and then fails the readiness check.
 type tunnelWatcher struct {
-	g       *Gateway
-	history *saHistory
-	charon  *viciSession // the current connection
+	g         *Gateway
+	history   *saHistory
+	charon    *viciSession // the current connection
+	connected time.Time    // when the gateway opened it
+	proxy     *statusProxy
+	roundDone func()      // from proxy.pauseIfLate
+	checking  atomic.Bool // set during checkSA
+	listSoon  bool        // the history may lack an SA
+
+	// The readiness checks read these fields.
+	roundBegan   atomic.Pointer[time.Time] // nil between rounds
+	sawHandshake atomic.Bool               // a peer with a certificate has authenticated on this connection
+	shortLists   atomic.Int64              // how many lists in a row have had fewer SAs than charon counts
 	// missing has the names in strongswan.connections that charon lacked when the gateway last asked.
 	missing atomic.Pointer[[]string]
 
@@ -78,7 +100,21 @@ type tunnelWatcher struct {
 }
 
 func newTunnelWatcher(g *Gateway) *tunnelWatcher {
-	return &tunnelWatcher{g: g, history: newSAHistory(g.cfg.StrongSwan.Connections)}
+	return &tunnelWatcher{g: g, history: newSAHistory(g.cfg.StrongSwan.Connections), proxy: newStatusProxy(g.http)}
+}
+
+// beginRound does nothing during a round.
+func (w *tunnelWatcher) beginRound() {
+	if w.roundBegan.CompareAndSwap(nil, new(time.Now())) {
+		w.roundDone = w.proxy.pauseIfLate(w.g.Log, &w.checking)
+	}
+}
+
+// endRound does nothing between rounds.
+func (w *tunnelWatcher) endRound() {
+	if w.roundBegan.Swap(nil) != nil {
+		w.roundDone()
+	}
 }
 
 // watch terminates refused SAs until the connection to charon fails. It checks each new or rekeyed SA, and checks all
@@ -86,6 +122,11 @@ func newTunnelWatcher(g *Gateway) *tunnelWatcher {
 func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
+	w.beginRound()
+	defer w.endRound()
+	w.sawHandshake.Store(false) // charon may have restarted with another environment.
+	w.proxy.used.Store(false)
+	w.connected = w.g.Now()
 	charon, err := dialVICI(ctx, w.g.cfg.Path(w.g.cfg.StrongSwan.Socket), w.history.apply)
 	if err != nil {
 		return err
@@ -105,6 +146,7 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 	atOnce := make(chan struct{})
 	close(atOnce)
 	for {
+		w.beginRound()
 		wake := w.g.view.Changed()
 		if _, lastChange := w.g.position(); lastChange != w.lastChange {
 			if err := w.flush(ctx); err != nil {
@@ -114,7 +156,10 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 		if err := w.enforce(ctx); err != nil {
 			return err
 		}
-		working()
+		if len(w.history.pending) == 0 {
+			w.endRound()
+			working()
+		}
 		if len(w.history.unchecked) > 0 { // Events have arrived during a termination.
 			wake = atOnce
 		}
@@ -125,9 +170,10 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 		case <-w.g.rulesChanged:
 			w.history.uncheckAll()
 		case <-sweeps:
+			w.beginRound()
 			err = w.sweep(ctx)
 		case <-lists:
-			err = w.list(ctx)
+			w.listSoon = true
 		case event, open := <-charon.events:
 			if !open {
 				return errors.New("charon closed the connection")
@@ -171,6 +217,11 @@ func (w *tunnelWatcher) sweep(ctx context.Context) error {
 	if err := w.findConnections(ctx); err != nil {
 		return err
 	}
+	if w.listSoon {
+		if err := w.list(ctx); err != nil {
+			return err
+		}
+	}
 	if w.history.flushed.time.Before(w.settled) {
 		return w.flush(ctx)
 	}
@@ -199,60 +250,131 @@ func (w *tunnelWatcher) findConnections(ctx context.Context) error {
 	return nil
 }
 
-// checkConnections is a readiness check. With a misspelt name, the gateway would end no tunnel of that connection.
-func (w *tunnelWatcher) checkConnections(context.Context) error {
-	missing := w.missing.Load()
-	if missing == nil || len(*missing) == 0 {
-		return nil
-	}
-	return fmt.Errorf("charon lacks the connections %q; correct strongswan.connections, or run swanctl --load-conns",
-		*missing)
-}
-
 // list brings the history up to date with all of charon's SAs. It does not pass "noblock", with which a peer could stay
 // off the list by keeping its SA busy. It leaves the CHILD SAs out, because charon drops an item that exceeds
 // viciMaxLength, and a peer can reach that size with about 1,450 of them.
+//
+// charon can still drop an item, so list compares their number with charon's own count.
 func (w *tunnelWatcher) list(ctx context.Context) error {
-	return w.history.relist(func() error {
+	before, err := w.countSAs(ctx)
+	if err != nil {
+		return err
+	}
+	err = w.history.relist(func() error {
 		_, err := w.charon.call(ctx, "list-sas", map[string]string{"child": noName})
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	after, err := w.countSAs(ctx)
+	if err != nil {
+		return err
+	}
+	// If the two counts differ, the list may lack an SA or not. The next sweep tries again.
+	w.listSoon = w.history.listed < max(before, after)
+	switch {
+	case !w.listSoon:
+		w.shortLists.Store(0)
+	case w.history.listed < min(before, after):
+		w.shortLists.Add(1)
+	}
+	return nil
 }
 
-// enforce checks the SAs that are due, and terminates the refused ones.
-func (w *tunnelWatcher) enforce(ctx context.Context) error {
-	for _, key := range w.history.due(w.changed) {
-		sa, exists := w.history.sas[key]
-		if !exists { // It has ended or been rekeyed during a termination.
-			continue
-		}
-		delete(w.history.unchecked, key)
-		refusal, err := w.g.checkSA(&sa, w.history.flushed)
-		if err != nil {
-			return err
-		}
-		if refusal == nil {
-			w.history.sas[key] = sa
-			continue
-		}
-		// With force and a negative timeout, charon drops the SA at once and does not wait for the peer to agree.
-		request := map[string]string{"ike-id": key.id, "force": "yes", "timeout": "-1"}
-		answer, err := w.charon.call(ctx, "terminate", request)
-		if answer == nil {
-			return err
-		}
-		w.history.remove(key)
-		if err != nil { // The SA has ended by itself, or an event has named its successor.
-			continue
-		}
-		w.g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
-			"identity", sa.identity)
+// countSAs returns the number of charon's IKE SAs, of all connections and in all states.
+func (w *tunnelWatcher) countSAs(ctx context.Context) (int, error) {
+	answer, err := w.charon.call(ctx, "stats", nil)
+	if err != nil {
+		return 0, err
 	}
+	counts, ok := answer.Get("ikesas").(*vici.Message)
+	if !ok {
+		return 0, errors.New("charon's statistics lack the section ikesas")
+	}
+	total, err := strconv.Atoi(field(counts, "total"))
+	if err != nil {
+		return 0, fmt.Errorf("reading charon's number of IKE SAs: %w", err)
+	}
+	return total, nil
+}
+
+// enforce checks the SAs that are due, and terminates the refused ones. A check of 1,000 SAs takes tens of
+// milliseconds, so the SAs of a newer revocation overtake the rest.
+func (w *tunnelWatcher) enforce(ctx context.Context) error {
+	began := time.Now()
+	due := w.history.due()
+	if err := w.enforceUrgent(ctx); err != nil {
+		return err
+	}
+	for _, key := range due {
+		if _, lastChange := w.g.position(); lastChange != w.lastChange && time.Since(began) < overtakingTime {
+			if err := w.flush(ctx); err != nil {
+				return err
+			}
+			if err := w.enforceUrgent(ctx); err != nil {
+				return err
+			}
+		}
+		if err := w.enforceOne(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *tunnelWatcher) enforceUrgent(ctx context.Context) error {
+	for _, key := range w.history.urgent(w.changed) {
+		if err := w.enforceOne(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *tunnelWatcher) enforceOne(ctx context.Context, key saKey) error {
+	if !w.history.unchecked[key] { // It was urgent, or has ended or been rekeyed during a command.
+		return nil
+	}
+	sa := w.history.sas[key]
+	delete(w.history.unchecked, key)
+	w.checking.Store(true)
+	refusal, err := w.g.checkSA(&sa, w.history.flushed)
+	w.checking.Store(false)
+	if err != nil {
+		return err
+	}
+	if refusal == nil {
+		w.history.sas[key] = sa
+		delete(w.history.pending, key)
+		if sa.did != "" && !sa.after.time.Before(w.connected) {
+			w.sawHandshake.Store(true)
+		}
+		return nil
+	}
+	// With force and a negative timeout, charon drops the SA at once and does not wait for the peer to agree.
+	request := map[string]string{"ike-id": key.id, "force": "yes", "timeout": "-1"}
+	answer, err := w.charon.call(ctx, "terminate", request)
+	if answer == nil {
+		return err
+	}
+	if _, remains := w.history.sas[key]; remains { // No event has reported its end or its successor.
+		w.listSoon = true
+	}
+	w.history.remove(key)
+	if err != nil { // The SA has ended by itself, or an event has named its successor.
+		return nil
+	}
+	w.g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
+		"identity", sa.identity)
 	return nil
 }
 
 // checkSA returns why an SA must end, or nil, and sets sa.did. last is the last flush of charon's cache.
 func (g *Gateway) checkSA(sa *ikeSA, last flush) (refusal *reason.Error, err error) {
+	if sa.queued > maxQueuedTasks {
+		return reason.New(reason.PeerBacklog, "%d are waiting, and the limit is %d", sa.queued, maxQueuedTasks), nil
+	}
 	now := g.Now()
 	if err := g.view.Fresh(now); err != nil {
 		if g.view.AsOf().IsZero() || now.Sub(g.started) < catchUpTime {
@@ -280,8 +402,7 @@ func (g *Gateway) checkSA(sa *ikeSA, last flush) (refusal *reason.Error, err err
 }
 
 // changedDIDs returns the DIDs of at most limit certificates that have changed since the view had a size. The result
-// only decides which SAs the gateway checks first, so it may be incomplete. A check of 1,000 SAs takes tens of
-// milliseconds.
+// only decides which SAs the gateway checks first, so it may be incomplete.
 func (g *Gateway) changedDIDs(size uint64, limit int) map[string]bool {
 	dids := map[string]bool{}
 	_ = g.view.Read(func(s *mirror.State) error { // The checks report a view that cannot be read.

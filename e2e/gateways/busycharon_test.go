@@ -37,6 +37,7 @@ func TestBusyCharon(t *testing.T) {
 	seed := ledgertest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	f := &fleet{site: s, random: rand.New(rand.NewPCG(seed, 1))}
+	withProxy := s.lab.Gateway.Env
 	troubles := []struct {
 		name       string
 		begin, end func()
@@ -47,11 +48,20 @@ func TestBusyCharon(t *testing.T) {
 			f.allowGap()
 			s.gateway("strongswan")
 		}},
-		{"the gateway is frozen", func() { testkit.Check(t, s.gatewayProcess.Signal(syscall.SIGSTOP)) }, func() {
+		{"the gateway is frozen", func() {
+			// The harder case is a charon without the proxy, because thieves can then still authenticate.
+			s.lab.Gateway.Env = nil
+			f.restartCharon()
+			f.awaitGoodCells()
+			testkit.Check(t, s.gatewayProcess.Signal(syscall.SIGSTOP))
+		}, func() {
 			f.churnFor(outage)
 			testkit.Check(t, s.gatewayProcess.Signal(syscall.SIGCONT))
 		}},
-		{"charon has restarted", f.restartCharon, func() {}},
+		{"charon has restarted", func() {
+			f.restartCharon()
+			f.awaitGoodCells()
+		}, func() {}},
 	}
 	cells := random.Perm(fleetCells)
 	renewed, others := cells[:len(troubles)], cells[len(troubles):]
@@ -64,7 +74,6 @@ func TestBusyCharon(t *testing.T) {
 			revoked, suspended)
 		f.awaitGoodCells()
 		trouble.begin()
-		f.awaitGoodCells()
 		f.withdraw(stolen, `quorate cert revoke $OPERATOR --reason keyCompromise cell/x509/C%d.pem`)
 		f.withdraw(revoked, `quorate cert revoke $VENDOR C%d/cert.pem`)
 		f.withdraw(suspended, `quorate cert suspend $VENDOR C%d/cert.pem`)
@@ -74,8 +83,13 @@ func TestBusyCharon(t *testing.T) {
 		f.churnFor(outage)
 		f.awaitNoWithdrawnTunnel()
 		f.checkLosses()
+		if s.lab.Gateway.Env == nil {
+			s.lab.Gateway.Env = withProxy
+			f.restartCharon()
+		}
 	}
 	f.awaitGoodCells()
+	s.eventually(askReady, `200 ok$`)
 
 	log := s.run(`cat segw/charon.log`)
 	for _, step := range []string{"] established between", "] rekeyed between", "received DELETE", "vici terminate"} {
@@ -231,8 +245,7 @@ func (f *fleet) restartCharon() {
 	f.allowGap()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	testkit.Check(f.t, f.lab.Gateway.RestartCharon())
-	f.run(`swanctl --load-all`)
+	f.site.restartCharon()
 	for _, p := range f.peers {
 		p.open = false
 	}
@@ -246,6 +259,7 @@ func (f *fleet) await(wrong func(p *peer, own, all int) string) {
 	f.t.Helper()
 	deadline := time.Now().Add(2 * time.Minute)
 	for tick := time.Tick(time.Second); ; <-tick {
+		late := time.Now().After(deadline) // f.each can wait for a long round, after which the list is old.
 		listed := listedPeer.FindAllStringSubmatch(f.run(`swanctl --list-sas`), -1)
 		count := map[string]int{}
 		for _, match := range listed {
@@ -260,7 +274,7 @@ func (f *fleet) await(wrong func(p *peer, own, all int) string) {
 		if failure == "" {
 			return
 		}
-		if time.Now().After(deadline) {
+		if late {
 			f.t.Fatal(failure)
 		}
 	}

@@ -17,78 +17,205 @@ import (
 // fetchFromCore is a command that succeeds on a cell only through a tunnel.
 const fetchFromCore = ` curl -sS -m 5 http://` + ipseclab.CoreAddress + `:8080/`
 
-// statusProxy starts or replaces the recipe's proxy for charon's OCSP and CRL requests, with a server's host:port.
-func (s *site) statusProxy(server string) {
-	if s.killProxy != nil {
-		s.killProxy()
-	}
-	s.install("strongswan/status-proxy.cfg", "status-proxy.cfg")
-	s.run(`sed -i "s/pki.op-one.example:80/` + server + `/" status-proxy.cfg`)
-	_, s.killProxy = s.background("haproxy", "-db", "-f", "status-proxy.cfg")
-	s.eventually(`: < /dev/tcp/127.0.0.1/8459`, `ok$`)
-}
+// askReady is a command that prints the gateway's probe for strongSwan, and then its status.
+const askReady = `curl -sS -w '%{http_code}' http://127.0.0.1:82/readyz/strongswan`
 
-// operatorHTTP is the argument of statusProxy for the operator's real service.
-const operatorHTTP = `${OP_ONE_HTTP#http://}`
-
-// faultyStatus is a server for OCSP and CRLs that fails in the way that its argument names.
-const faultyStatus = `import http.server, sys, time
+// faultyStatus is a server for OCSP and CRLs that fails in the way that the URL's path names.
+const faultyStatus = `import http.server, time
 class Handler(http.server.BaseHTTPRequestHandler):
-    def fail(self, status):
-        if sys.argv[1] == "late-error":
-            time.sleep(2)
-            self.wfile.write(b"HTTP/1.0 %d X\r\nContent-Length: 5\r\n\r\n\x30\x03\x0a\x01\x03" % status)
-        if sys.argv[1] == "half-answer":
-            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 900\r\n\r\n0")
-        time.sleep(600)
-    def do_POST(self): self.fail(200)
-    def do_GET(self): self.fail(503)
+    def do_GET(self):
+        send = self.wfile.write
+        if self.path.startswith("/late-"):
+            time.sleep(2.5)
+            return send(b"HTTP/1.0 %s X\r\nLocation: /silence\r\n\r\nnot a valid answer" % self.path[6:].encode())
+        if self.path != "/silence":
+            send(b"HTTP/1.0 200 OK\r\nContent-Length: 900000\r\n\r\n" + b"0" * 50000)
+        while True:
+            time.sleep(0.5)
+            if self.path == "/trickle": send(b"0")
+    do_POST = do_GET
+http.server.ThreadingHTTPServer.handle_error = lambda *_: None
 http.server.ThreadingHTTPServer(("127.0.0.1", 81), Handler).serve_forever()
 `
 
-// TestThiefStallsCharon revokes a cell while OCSP and the CRL fail in each of three ways. The thief keeps handshakes
-// waiting for them, which holds every termination back. Meanwhile it rekeys, so that its tunnel gets another id.
-func TestThiefStallsCharon(t *testing.T) {
-	s, onCell := newIPsecSite(t)
+// newThiefSite is like newIPsecSite, but the cell opens no tunnel by itself. It has further connections for
+// handshakes. Those have a second stolen certificate, which nobody revokes.
+func newThiefSite(t *testing.T) (s *site, onCell string, connections []string) {
+	s, onCell = newIPsecSite(t)
 	s.replacements = append(s.replacements, "_action = start", "_action = none", "_action = restart", "_action = clear")
 	s.install("strongswan/cell-swanctl.conf", "cell/operator.conf")
 	config := "include operator.conf\n"
-	var connections []string
 	for n := range 40 {
-		connection, text := ipseclab.Peer(n, "cell.pem", "%any")
+		connection, text := ipseclab.Peer(n, "other.pem", "%any")
 		connections = append(connections, connection)
 		config += text
 	}
 	s.write("cell/swanctl.conf", config)
+	s.run(`deliver OTHER; enrol OTHER; cp OTHER/op.pem cell/x509/other.pem; cp OTHER/op.key cell/private/other.key`)
 	s.write("faulty.py", faultyStatus)
-	for n, fault := range []string{"silence", "half-answer", "late-error"} {
-		t.Log(fault)
-		cell := fmt.Sprint("THIEF", n)
-		s.statusProxy(operatorHTTP)
-		testkit.Check(t, s.lab.Cell.RestartCharon())
-		s.run(fmt.Sprintf(`deliver %[1]s; enrol %[1]s
-			cp %[1]s/op.pem cell/x509/cell.pem; cp %[1]s/op.key cell/private/cell.key
-			%[2]s swanctl --load-all`, cell, onCell))
-		s.eventually(onCell+` swanctl --initiate --child core --timeout 20; `+onCell+fetchFromCore, `tunnel ok$`)
+	s.background("python3", "faulty.py")
+	s.eventually(`: < /dev/tcp/127.0.0.1/81`, `ok$`)
+	return s, onCell, connections
+}
 
-		_, stopServer := s.background("python3", "faulty.py", fault)
-		s.eventually(`: < /dev/tcp/127.0.0.1/81`, `ok$`)
-		s.statusProxy("127.0.0.1:81")
-		s.run(`swanctl --flush-certs; : > segw/charon.log`)
+// connectAs restarts the cell with the certificate of an enrolled device, and opens its tunnel.
+func (s *site) connectAs(onCell, device string) {
+	testkit.Check(s.t, s.lab.Cell.RestartCharon())
+	s.run(fmt.Sprintf(`cp %[1]s/op.pem cell/x509/cell.pem; cp %[1]s/op.key cell/private/cell.key
+		%[2]s swanctl --load-all`, device, onCell))
+	s.eventually(onCell+` swanctl --initiate --child core --timeout 20; `+onCell+fetchFromCore, `tunnel ok$`)
+}
+
+// breakStatus makes each handshake wait for faultyStatus, until the next "swanctl --load-all". The URL is the root's,
+// because charon gets no answer about the issuing CA that it could cache.
+func (s *site) breakStatus(fault string) {
+	s.write("segw/faulty.conf", fmt.Sprintf(`authorities { root { cacert = root.pem
+		ocsp_uris = http://127.0.0.1:81/%[1]s
+		crl_uris = http://127.0.0.1:81/%[1]s } }`, fault))
+	s.run(`swanctl --load-authorities --file $PWD/segw/faulty.conf; swanctl --flush-certs; : > segw/charon.log`)
+}
+
+// restartCharon restarts the security gateway's charon with its configuration.
+func (s *site) restartCharon() {
+	testkit.Check(s.t, s.lab.Gateway.RestartCharon())
+	s.run(`swanctl --load-all`)
+}
+
+// TestThiefStallsCharon revokes a cell while a server for OCSP and CRLs fails in each of several ways. The thief keeps
+// handshakes waiting for it, which holds every termination back. Meanwhile it rekeys, so that its tunnel gets another
+// id. Each next thief first connects as a good cell, which shows that the gateway has ended its pause.
+func TestThiefStallsCharon(t *testing.T) {
+	s, onCell, connections := newThiefSite(t)
+	for n, fault := range []string{"silence", "half-answer", "trickle", "late-200", "late-302", "late-404", "late-503"} {
+		cell := fmt.Sprint("THIEF", n)
+		s.run(`swanctl --load-all; deliver ` + cell + `; enrol ` + cell)
+		s.connectAs(onCell, cell)
+		s.breakStatus(fault)
 		stopThief := s.stallAndRekey(connections)
-		s.eventually(`cat segw/charon.log`, `requesting ocsp status.*rekeyed between`)
+		s.eventually(`cat segw/charon.log`, fault+`.*rekeyed between`)
 		s.expect(onCell+fetchFromCore, `tunnel ok$`)
 		s.run(`quorate cert revoke $VENDOR ` + cell + `/cert.pem`)
-		s.eventually(onCell+fetchFromCore, `failed$`)
+		revoked := time.Now()
+		s.eventually(onCell+fetchFromCore+` -m 1`, `failed$`)
+		took := time.Since(revoked)
+		t.Logf("%s: the tunnel was gone after %v", fault, took)
+		if took > 15*time.Second { // The guide says three seconds, and one stalled handshake takes twenty.
+			t.Fatal("the gateway has waited for the handshakes")
+		}
+		s.expect(onCell+fetchFromCore, `failed$`)
 		stopThief()
-		stopServer()
 	}
+	s.eventually(askReady, `200 ok$`)
+}
 
-	// The proxy must end its pause by itself, although requests keep coming.
-	s.background("python3", "-m", "http.server", "--bind", "127.0.0.1", "--directory", "www", "81")
-	const ask = `curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1:8459/`
-	s.eventually(ask, `^200 ok$`)
-	s.eventually(ask+` -d x`, `^501 ok$`) // This server knows no POST.
+// TestThiefRekeysFast revokes a cell that rekeys as fast as it can, while each termination takes a second to reach
+// charon. That stands for any load. Without the recipe's charon.conf the thief wins, and the gateway must say so.
+func TestThiefRekeysFast(t *testing.T) {
+	s, onCell, connections := newThiefSite(t)
+	s.write("slow.py", slowSocket)
+	s.background("python3", "slow.py")
+	s.killGateway()
+	s.replacements = append([]string{"/run/charon.vici", s.path("slow.vici")}, s.replacements...)
+	s.gateway("strongswan")
+	steal := func(device string) (stop func()) {
+		s.connectAs(onCell, device)
+		s.eventually(askReady, `200 ok$`)
+		stop = s.stallAndRekey(connections[:1])
+		s.run(`quorate cert revoke $VENDOR ` + device + `/cert.pem`)
+		return stop
+	}
+	stop := steal("REVOKED")
+	s.eventually(onCell+fetchFromCore, `failed$`)
+	stop()
+
+	s.lab.Gateway.Settings = ""
+	s.restartCharon()
+	stop = steal("SUSPENDED")
+	s.eventually(askReady, `failed to check or end.*503 ok$`)
+	s.expect(onCell+fetchFromCore, `tunnel ok$`)
+	stop()
+	s.eventually(askReady, `200 ok$`)
+	s.expect(onCell+fetchFromCore, `failed$`)
+}
+
+// slowSocket relays connections to charon, and holds each command "terminate" back.
+const slowSocket = `import socket, socketserver, threading, time
+def copy(source, to):
+    while data := source.recv(65536):
+        if b"\x00\x09terminate" in data: time.sleep(1)
+        to.sendall(data)
+    to.shutdown(socket.SHUT_RDWR)
+class Handler(socketserver.BaseRequestHandler):
+    def handle(self):
+        charon = socket.socket(socket.AF_UNIX)
+        charon.connect("segw/charon.vici")
+        threading.Thread(target=copy, args=(self.request, charon)).start()
+        copy(charon, self.request)
+socketserver.ThreadingUnixStreamServer("slow.vici", Handler).serve_forever()
+`
+
+// TestCharonWithoutProxy checks that the first good cell reveals a charon that fetches by itself.
+func TestCharonWithoutProxy(t *testing.T) {
+	s, onCell, _ := newThiefSite(t)
+	recipe := s.lab.Gateway.Env
+	for _, tt := range []struct {
+		env  []string
+		want string
+	}{{nil, `install the recipe's status-proxy.conf.*503 ok$`}, {recipe, `200 ok$`}} {
+		s.lab.Gateway.Env = tt.env
+		s.restartCharon()
+		s.eventually(askReady, `200 ok$`)
+		s.connectAs(onCell, "GOOD")
+		s.eventually(askReady, tt.want)
+	}
+}
+
+// TestThiefInAnotherShard lets charon fall back from OCSP to CRLs. A good cell fills its cache, and a revoked one from
+// another shard follows.
+func TestThiefInAnotherShard(t *testing.T) {
+	s, onCell, _ := newThiefSite(t)
+	s.lab.Gateway.Settings += "\ncharon { plugins { revocation { enable_ocsp = no } } }"
+	s.restartCharon()
+	s.run(`shard() { openssl x509 -in $1/op.pem -noout -ext crlDistributionPoints; }
+		while [ "$(shard GOOD)" = "$(shard REVOKED)" ]; do enrol GOOD; done
+		quorate cert revoke $VENDOR REVOKED/cert.pem`)
+	s.connectAs(onCell, "GOOD")
+	s.eventually(`swanctl --list-sas`, `established [23]\ds ago`) // The gateway flushes the cache until then.
+	s.connectAs(onCell, "GOOD")
+	testkit.Check(t, s.lab.Cell.RestartCharon())
+	s.expect(`cp REVOKED/op.pem cell/x509/cell.pem; cp REVOKED/op.key cell/private/cell.key
+		`+onCell+` sh -c 'swanctl --load-all && swanctl --initiate --child core --timeout 20'`,
+		`AUTHENTICATION_FAILED.* failed$`)
+}
+
+// TestThiefQueuesTasks lets a cell leave charon's requests unanswered. The test queues them by a command, where a thief
+// would wait for the timers of many CHILD SAs. The gateway must end such a tunnel while it can still see it, and must
+// not be ready if it comes too late.
+func TestThiefQueuesTasks(t *testing.T) {
+	s, onCell, _ := newThiefSite(t)
+	s.lab.Gateway.Settings += "\ncharon { retransmit_tries = 1000 }"
+	s.restartCharon()
+	queue := func(tasks int) {
+		s.run(onCell + ` ip link set link0 up`)
+		s.connectAs(onCell, "GOOD")
+		s.killGateway()
+		s.run(onCell + ` ip link set link0 down`)
+		for range tasks {
+			testkit.Check(t, s.lab.Gateway.RekeyChildren(t.Context(), "core"))
+		}
+	}
+	const counts = `swanctl --stats | grep IKE_SAs; swanctl --list-sas | wc -l`
+	queue(6000)
+	s.gateway("strongswan")
+	s.eventually(`curl -sS http://127.0.0.1:82/metrics`, `reason="peer-backlog"} 1`)
+	s.expect(counts, ` 0 total`)
+
+	queue(38_000)
+	s.eventually(counts, ` 1 total.*\n0 ok$`)
+	s.gateway("strongswan")
+	s.eventually(askReady, `does not list.*503 ok$`)
+	s.restartCharon()
+	s.eventually(askReady, `200 ok$`)
 }
 
 // stallAndRekey makes the cell rekey its tunnel ten times a second, and start a handshake every two seconds. More
@@ -100,8 +227,11 @@ func (s *site) stallAndRekey(connections []string) (stop func()) {
 		tick := time.Tick(100 * time.Millisecond)
 		for n := 0; ctx.Err() == nil; n++ {
 			if n%20 == 0 {
-				// The security gateway refuses each of these handshakes in the end.
-				playing.Go(func() { _ = s.lab.Cell.Initiate(ctx, connections[n/20%len(connections)]) })
+				connection := connections[n/20%len(connections)]
+				playing.Go(func() { // The results do not matter.
+					_ = s.lab.Cell.Terminate(ctx, connection)
+					_ = s.lab.Cell.Initiate(ctx, connection)
+				})
 			}
 			_ = s.lab.Cell.Rekey(ctx, "operator") // The tunnel may have ended.
 			<-tick
@@ -117,30 +247,30 @@ func (s *site) stallAndRekey(connections []string) (stop func()) {
 // one connection that charon lacks. It must report that name, and still end the tunnel.
 func TestThiefOutgrowsList(t *testing.T) {
 	s, onCell := newIPsecSite(t)
-	s.killGateway()
+	s.lab.Gateway.Settings = "" // With the recipe's delay, the thief would need an hour.
+	s.restartCharon()
 	const children = 1700
 	var config strings.Builder
 	for n := range children {
 		fmt.Fprintf(&config, "extra%d { remote_ts = %s[udp/%d] }\n", n, ipseclab.CoreAddress, 20000+n)
 	}
 	s.replacements = append(s.replacements, "_action = start", "_action = none",
-		"children {", "children {\n"+config.String(), `["cells"]`, `["cels", "cells"]`,
-		"127.0.0.1:8451", "127.0.0.1:82")
+		"children {", "children {\n"+config.String(), `["cells"]`, `["cels", "cells"]`)
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	s.run(`cp REVOKED/op.pem cell/x509/cell.pem; cp REVOKED/op.key cell/private/cell.key
 		` + onCell + ` sh -c 'swanctl --load-all && swanctl --initiate --child core --timeout 20'`)
+	s.killGateway()
 	for n := range children {
 		testkit.Check(t, s.lab.Cell.InitiateChild(t.Context(), fmt.Sprint("extra", n)))
 	}
 	s.expect(`swanctl --list-sas | wc -l`, `^0 ok$`)
 
 	s.gateway("strongswan")
-	const probe = `curl -sS -w '%{http_code}' http://127.0.0.1:82/readyz/strongswan`
-	s.eventually(probe, `charon lacks .*cels.*503 ok$`)
+	s.eventually(askReady, `charon lacks .*cels.*503 ok$`)
 	s.expect(onCell+fetchFromCore, `tunnel ok$`)
 	s.run(`quorate cert revoke $VENDOR REVOKED/cert.pem`)
 	s.eventually(onCell+fetchFromCore, `failed$`)
 
 	s.run(`echo 'connections { cels { version = 1 } }' >> segw/swanctl.conf; swanctl --load-conns`)
-	s.eventually(probe, `200 ok$`)
+	s.eventually(askReady, `200 ok$`)
 }

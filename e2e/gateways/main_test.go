@@ -91,7 +91,6 @@ type site struct {
 
 	received    *requestLog // of the application
 	killGateway func()      // ends the last "quorate gateway"
-	killProxy   func()      // ends the last statusProxy
 
 	lab *ipseclab.Lab // nil unless the site is a security gateway
 	// These are the processes that background, gateway and up have started last.

@@ -202,6 +202,7 @@ func TestTraefik(t *testing.T) {
 
 // TestSmallTLSStacks checks what the guide says about clients that need short records or AES-CCM-8.
 func TestSmallTLSStacks(t *testing.T) {
+	testtier.Soak(t)
 	t.Parallel()
 	guide := string(testkit.Must(os.ReadFile(filepath.Join(recipeDirectory, "README.md"))))
 	s := newSite(t, "nginx")

@@ -22,7 +22,7 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	if err := ipseclab.Available(); err != nil {
 		testtier.Missing(t, "the IPsec lab ("+err.Error()+")")
 	}
-	s = newSite(t, "lego", "python3", "haproxy")
+	s = newSite(t, "lego", "python3")
 	lab, err := ipseclab.Start(s.dir)
 	testkit.Check(t, err)
 	t.Cleanup(func() {
@@ -33,14 +33,16 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	})
 	s.lab = lab
 	s.enter, s.replacements = lab.Gateway.Enter(), []string{"/run/charon.vici", lab.Gateway.Socket}
+	s.replacements = append(s.replacements, "127.0.0.1:8451", "127.0.0.1:82")                 // for askReady
 	s.write("hosts", "127.0.0.1 localhost\n"+ipseclab.CoreAddress+" laptop.op-one.example\n") // for a challenge
 	s.enter = append(s.enter, "unshare", "--mount", "sh", "-c", `mount --bind hosts /etc/hosts && exec "$@"`, "sh")
 	s.up("--members", "1")
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 
-	s.statusProxy(operatorHTTP)
+	s.install("strongswan/charon.conf", "charon.conf")
+	lab.Gateway.Settings = s.run(`cat charon.conf`)
 	s.install("strongswan/status-proxy.conf", "status-proxy.conf")
-	lab.Gateway.Env = []string{s.run(`sed -n 's/^Environment=//p' status-proxy.conf`), "no_proxy=", "NO_PROXY="}
+	lab.Gateway.Env = strings.Fields(s.run(`sed -n 's/^Environment=//p' status-proxy.conf`))
 	testkit.Check(t, lab.Gateway.RestartCharon())
 	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
@@ -128,6 +130,10 @@ func TestCellComesBack(t *testing.T) {
 		{"the connection is not loaded", spoil(`s/version = 2/version = 1/`), repair, "NO_PROPOSAL_CHOSEN"},
 		{"there is no address for the cell", spoil(`/pools = cells/d`), repair, "INTERNAL_ADDRESS_FAILURE"},
 		{"the core network is not offered", spoil(`s/10.1.0.0/10.9.0.0/`), repair, "TS_UNACCEPTABLE"},
+		{"the gateway is down", func() {
+			s.killGateway()
+			s.run(reload)
+		}, func() { s.gateway("strongswan") }, "AUTHENTICATION_FAILED"},
 		{"charon is back before the CA", func() {
 			testkit.Check(t, s.consortiumProcess.Signal(syscall.SIGTERM))
 			testkit.Must(s.consortiumProcess.Wait())

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestTwoVendors connects a sensor, whose certificate is from its vendor's CA, to another vendor's self-issued small
 // cell. Neither has a CA certificate, and each asks only its own node. Each then refuses the other: the cell
 // when the sensor is revoked, and the sensor when the cell's whole batch is.
 func TestTwoVendors(t *testing.T) {
+	testtier.Soak(t)
 	cell, sensor := newSite(t, "nginx"), newSite(t)
 	cell.up("--members", "2", "--no-services")
 	testkit.Check(t, os.Symlink(cell.path("q"), sensor.path("q")))

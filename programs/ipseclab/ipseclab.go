@@ -50,6 +50,8 @@ type Host struct {
 	Socket string
 	// Env has further environment variables, as NAME=value, that charon gets from [Host.RestartCharon].
 	Env []string
+	// Settings is further text for strongswan.conf, which charon also gets from [Host.RestartCharon].
+	Settings string
 
 	holder, charon *exec.Cmd
 }
@@ -173,7 +175,8 @@ func (h *Host) startCharon() error {
 			return err
 		}
 	}
-	err := os.WriteFile(filepath.Join(h.Dir, "strongswan.conf"), fmt.Appendf(nil, settings, h.Dir, h.Socket), 0o600)
+	text := fmt.Sprintf(settings, h.Dir, h.Socket) + h.Settings
+	err := os.WriteFile(filepath.Join(h.Dir, "strongswan.conf"), []byte(text), 0o600)
 	if err != nil {
 		return err
 	}

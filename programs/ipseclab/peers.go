@@ -48,6 +48,11 @@ func (h *Host) Rekey(ctx context.Context, connection string) error {
 	return h.call(ctx, "rekey", map[string]string{"ike": connection})
 }
 
+// RekeyChildren starts to rekey all CHILD SAs of a name.
+func (h *Host) RekeyChildren(ctx context.Context, child string) error {
+	return h.call(ctx, "rekey", map[string]string{"child": child})
+}
+
 // Terminate drops the IKE SA of a connection without waiting for the peer. It fails if there is none.
 func (h *Host) Terminate(ctx context.Context, connection string) error {
 	return h.call(ctx, "terminate", map[string]string{"ike": connection, "force": "yes", "timeout": "-1"})
