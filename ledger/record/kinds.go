@@ -52,6 +52,9 @@ const KindRekey Kind = 'v'
 // KindBatch maps a BatchID to a Batch.
 const KindBatch Kind = 'T'
 
+// KindProposedName maps the id of each organisation that was ever proposed to its short name.
+const KindProposedName Kind = 'E'
+
 // KindAdvance maps a [ledger.AdvanceID] to an Advance.
 const KindAdvance Kind = 'W'
 
@@ -93,7 +96,7 @@ func (k Kind) Known() bool {
 	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry,
 		KindUsage, KindChunk, KindChange, KindLifecycle,
 		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindCA, KindOpening,
-		KindHeight, KindChannel, KindAdmission:
+		KindHeight, KindChannel, KindAdmission, KindProposedName:
 		return true
 	}
 	return false

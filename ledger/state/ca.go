@@ -136,6 +136,7 @@ func applyCA(f *applier, op *operation, a *ledger.CA) error {
 	if k := f.st.registry.keys[rec.Key]; k == nil || k.Unproven {
 		f.addKey(&record.RegisteredKey{Role: record.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, LogIndex: at})
 	}
+	f.proveAdmins(a.Owner)
 	f.st.registry.putCA(id, rec)
 	f.st.records.put(record.KindCA, id[:], rec)
 	return nil

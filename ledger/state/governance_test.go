@@ -648,3 +648,14 @@ func TestDeploymentOfAnUnknownSource(t *testing.T) {
 	deploy := ledger.EncodeBody(ledger.OpDeploy, ledger.Deploy{Name: "absent", Version: 1, Parts: []ledger.Hash{{1}}})
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, deploy)), govA), reason.UnknownSource)
 }
+
+func TestProposedIDKeepsItsName(t *testing.T) {
+	x := startGoverned(t)
+	first := x.proposal(9, x.newOrg("honest", ledger.RoleRegulator))
+	index, _ := x.propose(first, govA)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: index}), govA), reason.Accepted)
+	second := x.proposal(9, x.newOrg("impostor", ledger.RoleRegulator))
+	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, second), govA), reason.RecordTaken)
+	x.wantState(x.decide(first), ledger.ProposalInForce) // The same application can be proposed again.
+	x.checkReplay()
+}

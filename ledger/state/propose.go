@@ -87,8 +87,14 @@ func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome
 	if refusal != nil {
 		return refuse(refusal), err
 	}
+	if err != nil {
+		return nil, err
+	}
+	if refused, err := s.records.checkProposedNames(by.proposal(p)); refused != nil || err != nil {
+		return refused, err
+	}
 	by.record(&op.Effects)
-	return nil, err
+	return nil, nil
 }
 
 // proposal returns the record of a proposal by this author.
@@ -246,6 +252,9 @@ func applyPropose(f *applier, op *operation, p *ledger.Propose) error {
 	rec.Votes, rec.Needed = []ledger.MemberVote{}, need.threshold
 	f.cloneRegistry()
 	f.putProposal(op.at, rec)
+	for id, name := range proposedNames(rec) {
+		f.st.records.put(record.KindProposedName, id[:], name)
+	}
 	return f.countText(by)
 }
 

@@ -69,6 +69,7 @@ func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome
 func applyLineKey(f *applier, op *operation, l *ledger.LineKey) error {
 	f.cloneRegistry()
 	f.addKey(&record.RegisteredKey{Role: record.KeyRoleLine, Owner: l.Owner, SPKI: l.SPKI, Line: l, LogIndex: op.at})
+	f.proveAdmins(l.Owner)
 	addInitialRights(f.st.records, l)
 	return nil
 }

@@ -218,6 +218,23 @@ func (r *registry) provenKey(id ledger.Hash) *record.RegisteredKey {
 	return nil
 }
 
+// proveAdmins notes that the admin keys which have signed a registration really belong to their organisation. The thief
+// of one could otherwise register it elsewhere, and leave too few admins to revoke what they have just registered. The
+// caller must have called cloneRegistry.
+func (f *applier) proveAdmins(org ledger.OrgID) {
+	if f.head.Height == 0 {
+		return
+	}
+	for _, id := range f.tx.Tx.Signers {
+		k := f.st.registry.keys[id]
+		if k != nil && k.Unproven && k.Owner == org {
+			proven := *k
+			proven.Unproven = false
+			f.addKey(&proven)
+		}
+	}
+}
+
 // reserves reports whether a key's purpose in the consortium keeps an organisation from using it for anything else.
 //
 // Two kinds of keys are registered without proof of possession, and the voters cannot tell whose they are: the first

@@ -463,3 +463,16 @@ func withName(name string) func(*x509.Certificate) {
 func withNumber(n int64) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.SerialNumber = big.NewInt(n) }
 }
+
+func TestAdminKeyInUseCannotBeTaken(t *testing.T) {
+	const admin = "new-cells/admin-1"
+	x := startRivals(t)
+	admitWithKey(x.chain, "new-cells", admin)
+	line := lineOf(x.chain, organisation(t, x.chain, "new-cells"), "new-cells/line")
+	line.Coverage = ledger.AllNamespaces
+	line.Profiles = nil
+	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey, line), admin)
+	stolen := lineOf(x.chain, x.org("acme-cells"), admin, x.namespaces("acme-cells")...)
+	x.wantResult(reason.KeyTaken, ledger.EncodeBody(ledger.OpLineKey, stolen), acme)
+	x.checkReplay()
+}
