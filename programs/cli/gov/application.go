@@ -81,6 +81,10 @@ func (f *applicationFlags) proposeApplication(
 	if !p.dryRun && (p.approve || s.alone()) && !f.vouchedFor(s.cmd) {
 		return nil, input.Usage(fmt.Errorf("nothing was signed, because this would also approve the application; get its fingerprint from the applicant and add --confirmed %s=FINGERPRINT, or add --yes", a.Name))
 	}
+	if !p.dryRun && (p.approve || s.alone()) && asksForLongDelay(a) && !answers(s.cmd) {
+		delay := time.Duration(*a.Seat.Delay) * time.Millisecond
+		return nil, input.Usage(fmt.Errorf("nothing was signed, because the application also sets the activation delay to %s, which its fingerprint does not cover; if you want that, add --yes", delay))
+	}
 	p.title, p.nonce = cmp.Or(p.title, a.Title()), new(a.Nonce())
 	p.shortestDelay = !s.cmd.Flags().Changed("delay")
 	return p.run(s, func(ledger.Hash) ([][]byte, error) { return bodies, nil })
@@ -89,8 +93,19 @@ func (f *applicationFlags) proposeApplication(
 // vouchedFor reports whether the member has confirmed the application on the command line, or will be asked to after
 // seeing its fingerprint.
 func (f *applicationFlags) vouchedFor(cmd *cobra.Command) bool {
+	return f.confirmed != "" || answers(cmd)
+}
+
+// answers reports whether the member will be asked after the review, or has waived that.
+func answers(cmd *cobra.Command) bool {
 	yes, _ := cmd.Flags().GetBool("yes")
-	return yes || f.confirmed != "" || cli.WillAsk(cmd) && !cli.WantsJSON(cmd)
+	return yes || cli.WillAsk(cmd) && !cli.WantsJSON(cmd)
+}
+
+// asksForLongDelay reports whether an application sets a longer activation delay than the default. The members could
+// undo that only after the same delay.
+func asksForLongDelay(a *governance.Application) bool {
+	return a.Seat != nil && a.Seat.Delay != nil && *a.Seat.Delay > ledger.DefaultDelay
 }
 
 // check compares an application with what the command line expects of it.

@@ -273,3 +273,13 @@ func TestMoveAfterGivingUpASeat(t *testing.T) {
 	l.run(cli.ExitYes, "applies to move", apply...)
 	l.run(cli.ExitYes, "No proposal has the application", "join", dir, "--yes")
 }
+
+func TestFingerprintDoesNotApproveALongDelay(t *testing.T) {
+	t.Parallel()
+	l := newSoleLedger(t)
+	file := l.apply("new", "--delay", "2160h")
+	a := testkit.Must(governance.ParseApplication(l.read("new/application")))
+	confirmed := fmt.Sprintf("--confirmed=new=%x", a.Fingerprint())
+	l.gov(cli.ExitUsage, "nothing was signed.*2160h", "propose", l.founder, confirmed, file)
+	l.gov(cli.ExitYes, "", "propose", l.founder, confirmed, "--yes", file)
+}
