@@ -104,14 +104,23 @@ func (i *Issuer) Expiries(context.Context) []daemon.Expiry {
 	}
 }
 
-// ReplaceKey replaces all of the issuer's keys, if it has any, here and on the ledger. All earlier credentials become
-// invalid. Connected wallets can fetch new ones.
+// ReplaceKey replaces all of the issuer's keys, here and on the ledger. That includes keys that only the ledger has,
+// because the thief of a service key can publish its own. All earlier credentials become invalid. Connected wallets can
+// fetch new ones.
 func (i *Issuer) ReplaceKey(ctx context.Context) error {
 	keys, err := i.readKeys(ctx)
-	if len(keys) == 0 {
+	if err != nil {
 		return err
 	}
-	next := keys[len(keys)-1].generation + 2 // Another instance may be adding the one in between.
+	next := int64(2) // Another instance may be adding the generation in between.
+	if len(keys) > 0 {
+		next += keys[len(keys)-1].generation
+	} else {
+		published, err := i.readAnchor()
+		if err != nil || published.Version == 0 {
+			return err
+		}
+	}
 	if err := addKey(ctx, i.cfg.DB, i.cfg.Secrets, next, i.cfg.Now()); err != nil {
 		return err
 	}

@@ -226,3 +226,14 @@ func TestKeyRotation(t *testing.T) {
 		}
 	}
 }
+
+func TestReplaceKeyThatOnlyTheLedgerHas(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, storetest.SQLite(t), 1024)
+	kid := w.issue(w.one, w.alice, 1)[0].signed.Signatures[0].Protected.KeyID
+	testkit.Must(w.one.cfg.DB.ExecContext(t.Context(), `DELETE FROM credential_keys`)) // Now it is a thief's key.
+	testkit.Check(t, w.one.ReplaceKey(t.Context()))
+	if testkit.Must(w.one.readAnchor()).key("op-one", kid) != nil {
+		t.Error("the key is still on the ledger")
+	}
+}
