@@ -43,6 +43,9 @@ type Anchor struct {
 	RestoredTo *int64 `json:"restored_to"`
 	Accepted   int64  `json:"accepted"` // the number of the newest anchor that has RestoredTo, or 0
 
+	// EarlierUntil is the latest KeepUntil of all earlier anchors.
+	EarlierUntil int64 `json:"earlier_until,omitempty"`
+
 	// AsOf is when a quorum last confirmed that this is the newest anchor. Only Ledger.Latest sets it.
 	AsOf time.Time `json:"-"`
 }

@@ -321,9 +321,16 @@ func (k *Keeper) note(ctx context.Context, a Anchor) error {
 		tx.Change(`UPDATE audit_state SET accepted = $1, lost_from = 0, lost_to = 0 WHERE accepted < $1`, a.Accepted)
 		for _, h := range a.Heads {
 			tx.Change(`UPDATE audit_chains SET anchored = $2 WHERE id = $1 AND anchored < $2`, h.Chain, h.Size)
+			// A chain is purged from its beginning, so its records also wait for the promise before theirs.
+			promises, err := store.Collect(ctx, tx, store.Single[int64],
+				`SELECT keep_until FROM audit_anchors WHERE chain = $1 ORDER BY size DESC LIMIT 1`, h.Chain)
+			if err != nil {
+				return err
+			}
+			keepUntil := slices.Max(append(promises, a.KeepUntil*1000))
 			tx.Change(`INSERT INTO audit_anchors (chain, size, time, keep_until) VALUES ($1, $2, $3, $4)
 				ON CONFLICT DO NOTHING`,
-				h.Chain, h.Size, a.Time*1000, a.KeepUntil*1000)
+				h.Chain, h.Size, a.Time*1000, keepUntil)
 		}
 		return nil
 	})

@@ -476,3 +476,53 @@ func FuzzExport(f *testing.F) {
 		}
 	})
 }
+
+// promise adds an anchor as the thief of the service key would.
+func (w *world) promise(retention time.Duration, heads ...any) {
+	previous := w.anchors[0].Number
+	testkit.Check(w.t, w.Call(w.t.Context(), map[string]any{
+		"trail": "main", "previous": previous, "number": previous + 1, "heads": heads,
+		"retention": int64(retention.Seconds()),
+	}))
+}
+
+func TestLaterRecordsDoNotInheritARetention(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, storetest.SQLite(t))
+	a := w.start()
+	a.write(1)
+	a.anchor()
+	w.promise(audittrail.MaxRetention)
+	a.write(2)
+	a.anchor()
+	w.advance(42 * day)
+	a.anchor()
+	testkit.Check(t, a.Purge(t.Context()))
+	if r := w.verify(a.export()); r.Err() != nil || r.Records != 0 {
+		t.Fatalf("after the retention: %+v", r)
+	}
+}
+
+func TestShorterRetentionKeepsEarlierPromises(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, storetest.SQLite(t))
+	a := w.start()
+	a.write(1)
+	a.anchor()
+	a.write(1)
+	r := testkit.Must(a.Export(t.Context(), "", 2))[1]
+	w.promise(100*day, map[string]any{
+		"chain": r.Chain, "from": int64(1), "size": int64(2), "hash": r.Hash[:], "time": r.Time.UnixMilli(),
+	})
+	a.write(1)
+	a.anchor()
+	w.advance(42 * day)
+	a.anchor()
+	testkit.Check(t, a.Purge(t.Context()))
+	if r := w.verify(a.export()); r.Err() != nil || r.Records != 2 {
+		t.Fatalf("after the shorter retention: %+v", r)
+	}
+	w.exec(`DELETE FROM audit_records`)
+	w.start().write(1)
+	wantProblem(t, w.verify(a.export()), "records 2 to 2 were removed")
+}

@@ -133,7 +133,7 @@ func Verify(ctx context.Context, l Ledger, h Header, records iter.Seq2[Record, e
 }
 
 // readPromises walks the anchors from the newest back to the first one that concerns neither a retained record nor one
-// in the export. The contract ensures that no earlier anchor has a later end of retention.
+// in the export. Each anchor says when the promises of all earlier ones end.
 func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[string]*chainCheck, error) {
 	latest, err := l.Latest(ctx)
 	if err != nil {
@@ -174,7 +174,8 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 		if expired && report.ExpiredAt.IsZero() {
 			report.ExpiredAt = at
 		}
-		if expired && at.Add(maxClockSkew).Before(h.Oldest) && traced(chains) {
+		allExpired := expired && a.EarlierUntil < now
+		if allExpired && at.Add(maxClockSkew).Before(h.Oldest) && traced(chains) {
 			break
 		}
 		for _, head := range a.Heads {
@@ -190,7 +191,7 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 			}
 			chains[head.Chain].expect(p, expired)
 		}
-		if a.RestoredTo != nil && !expired {
+		if a.RestoredTo != nil && !allExpired {
 			gap := &Gap{Period: Period{To: at}, after: *a.RestoredTo}
 			open, report.Gaps = append(open, gap), append(report.Gaps, gap)
 		}
@@ -198,11 +199,14 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 	return chains, nil
 }
 
-// expect adds a promise.
+// expect adds a promise that is older than those added so far. A later, shorter promise does not cut it short.
 func (c *chainCheck) expect(p promise, expired bool) {
 	c.promises[p.Size] = append(c.promises[p.Size], p)
-	if c.from, c.anchored = p.From, max(c.anchored, p.Size); expired {
+	c.from, c.anchored = p.From, max(c.anchored, p.Size)
+	if expired {
 		c.purgeable = max(c.purgeable, p.Size)
+	} else {
+		c.purgeable = min(c.purgeable, p.From)
 	}
 }
 

@@ -42,6 +42,7 @@ quorate slice anchor --signer service.key --plmn 001-01 corp/state/chain.pem
 quorate slice offer --signer service.key --visited 001-01 --home 001-02 --slice 1-000001 offer.json
 quorate slice accept --signer rogue-service.key --dir rogue offer.json
 openssl x509 -in corp/state/chain.pem -out ca.pem; echo lost > report.pdf
+echo PERSON=$(quorate person enrol --id E-1 --name Erin | grep -oE '[0-9a-f]{32}' | head -1) >> q/env
 echo FROM=$(quorate audit log --once | grep -oP 'verified up to log index \K\d+') >> q/env
 `
 
@@ -62,6 +63,11 @@ openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 
 	-addext subjectAltName=DNS:corp-5.corp.example -addext authorityKeyIdentifier=keyid
 quorate org ca register --key corp/state/ca.key $ADMINS ca.pem
 quorate cert submit --ca ca.pem --signer line.key scrap.pem
+for version in 2 3; do
+	quorate contract call --signer service.key persons update id=$PERSON version=$version commitment=$PERSON$PERSON
+done
+quorate contract call --signer service.key apps register id=corp_thief name=Payroll origin=https://thief.example \
+	kind=server sector=thief.example
 kid=$(quorate contract get endpoints corp | grep -oP '"kid":"\K[^"]+' | tail -1)
 quorate contract call --signer service.key endpoints update 'keys=[
 	{"kid": "rogue", "kty": "OKP", "crv": "Ed25519", "x": "added"},
@@ -89,6 +95,8 @@ func TestStolenKeysGuide(t *testing.T) {
 	s.run(beforeTheft)
 	s.eventually("quorate contract get endpoints corp", "kid")
 	s.run(theft)
+	s.eventually("! quorate person show id:E-1", "")
+	s.fails("quorate person resume id:E-1", "record-mismatch")
 
 	page := strings.NewReplacer("$NEW_ID", "$(id_of ca-2.pem)", "$OLD_ID", "$(id_of ca.pem)").
 		Replace(string(testkit.Must(os.ReadFile(stolenKeysGuide))))
@@ -130,7 +138,17 @@ func TestStolenKeysGuide(t *testing.T) {
 	service.stop()
 	serve()
 	s.eventually("quorate contract get endpoints corp > got; ! grep swapped got", "")
-	take("15.")
+	take("15.", "(?m)^corp_thief$", "(?m)^person/[0-9a-f]{32}$", "name=Erin")
+	s.run("quorate contract query apps apps > got; ! grep corp_thief got")
+
+	// A commitment from after the eviction stands until its own key is revoked.
+	s.run(`quorate key new spare; quorate org key register --kind service $ADMINS spare.key
+		quorate contract call --signer spare.key persons update id=$PERSON version=6 commitment=$PERSON$PERSON`)
+	s.eventually("! quorate person show id:E-1", "")
+	s.fails("quorate person resume id:E-1", "record-mismatch")
+	s.run("quorate org key revoke --from-index $FROM $ADMINS spare.pub")
+	s.eventually("quorate person resume id:E-1", "name=Erin")
+
 	s.run("quorate contract get endpoints corp > got; ! grep added got")
 	take("16.")
 	take("17.", "Issuing CA 2", "001-02 +active")

@@ -16,6 +16,8 @@ var theftBugs = []bug{
 		"ledger/state/foreign.go", "s.registry.bulkRevocations(k.Owner[:])", "nil"),
 	theft("suspended-keeps-roaming", "a suspended operator can suspend its link",
 		"ledger/state/call.go", "onlySuspended && suspendsLink", "onlySuspended && false && suspendsLink"),
+	theft("release-outlives-key", "the release of a person ends with the key that made it",
+		"ledger/state/roles.go", "if h.st.registry.needsCountersignature(", "if false && h.st.registry.needsCountersignature("),
 	theft("rotation-ends-links", "a link from before a bulk revocation's index survives",
 		"slicing/records.go", "if r.From <= created {", "if true {"),
 	theft("revoked-keeps-anchors", "an organisation's bulk revocation ends its anchors",

@@ -117,6 +117,7 @@ func (w *world) history(p *page, seed uint64) {
 		w.note("the owner works again")
 		w.must(w.service, foreign, reason.AlreadyActivated)
 		w.checkLeftovers()
+		w.checkPorting()
 		w.work()
 		w.checkRoaming()
 		w.checkPowerless()
@@ -149,6 +150,18 @@ func (w *world) work() {
 	w.must(partner+"/service", body)
 	w.links[id] = true
 	w.must(w.governance(), w.proposeContract())
+
+	w.person = fmt.Sprintf("%032x", w.next())
+	w.must(w.service, enrol(w.person))
+}
+
+// checkPorting checks that the thief's release of a person has ended, and that the owner's works.
+func (w *world) checkPorting() {
+	if w.submit(accomplice+"/service", portIn(w.person)).Code.OK() {
+		w.fail("the accomplice has taken a person after the eviction")
+	}
+	w.must(w.service, portOut(w.person, partner))
+	w.must(partner+"/service", portIn(w.person))
 }
 
 // checkRotation checks that a routine rotation loses no certificate and no link. A rekey replaces one certificate.

@@ -208,6 +208,9 @@ func moves() []move {
 			}
 			return th.do(service, call("endpoints", "update", map[string]any{"keys": keys}))
 		}},
+		{"release a person to the accomplice", serviceKey, 0, func(th *thief, service string) bool {
+			return th.do(service, portOut(th.w.person, accomplice))
+		}},
 		{"use up the allowance", serviceKey, slow, (*thief).flood},
 
 		{"publish a device", caKey, 0, func(th *thief, ca string) bool {

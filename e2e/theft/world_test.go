@@ -88,6 +88,7 @@ type world struct {
 	generation                                   int // of the member's keys
 
 	devices []*device           // those that the owner has made
+	person  string              // the id of the owner's newest subscriber
 	bought  *device             // from the partner
 	links   map[slicing.ID]bool // whether each link must be alive
 	thief   *thief              // nil unless a key is stolen
@@ -152,6 +153,7 @@ func (w *world) found() {
 	config.Contracts = []ledger.GenesisContract{
 		{Name: "slicing", Source: []byte(standard.Slicing)},
 		{Name: "endpoints", Source: []byte(standard.Endpoints)},
+		{Name: "persons", Source: []byte(standard.Persons)},
 		{Name: "door", Source: []byte(door)},
 	}
 	testkit.Check(w.t, w.c.Use(config, governance))
@@ -354,6 +356,8 @@ func (w *world) registerKey(org, key string, rights uint64) []byte {
 	if rights == serviceRights {
 		l.Calls = []ledger.CallRight{{Contract: "slicing"}, {Contract: "endpoints"}, {Contract: "door"}}
 		l.Roles = []ledger.InitialRole{{Contract: "slicing", Role: "link"}, {Contract: "endpoints", Role: "identity"}}
+		l.Calls = append(l.Calls, ledger.CallRight{Contract: "persons"})
+		l.Roles = append(l.Roles, ledger.InitialRole{Contract: "persons", Role: "identity"})
 	}
 	l.Alg, l.Possession = w.sign(key, ledger.PossessionMessage(l.Owner, l.SPKI))
 	return ledger.EncodeBody(ledger.OpLineKey, l)
@@ -435,6 +439,18 @@ func (w *world) link(key, other string) (slicing.ID, []byte) {
 
 func changeLink(command string, id slicing.ID) []byte {
 	return call("slicing", command, map[string]any{"id": id[:]})
+}
+
+func enrol(person string) []byte {
+	return call("persons", "enrol", map[string]any{"id": person, "commitment": make([]byte, 32)})
+}
+
+func portOut(person, to string) []byte {
+	return call("persons", "port_out", map[string]any{"id": person, "version": 1, "to": to, "expires": int64(1 << 40)})
+}
+
+func portIn(person string) []byte {
+	return call("persons", "port_in", map[string]any{"id": person, "version": 2, "commitment": make([]byte, 32)})
 }
 
 func jwk(id, key string) any {

@@ -95,7 +95,7 @@ func call(ctx context.Context, l registry.Ledger, command string, arguments map[
 			"the admins of %s must run: quorate audit disclosure approve %s",
 			l.Operator(), arguments["id"])
 	case registry.Refused(err, refusedExpired):
-		return reason.New(reason.DisclosureExpired, "")
+		return reason.New(reason.DisclosureExpired, "a request also ends with the key that filed it")
 	case registry.Refused(err, refusedOtherPerson):
 		return reason.New(reason.DisclosureMismatch, "")
 	}

@@ -89,12 +89,22 @@ func setSuspended(ctx context.Context, tx *store.Tx, did string, suspended int64
 }
 
 // Resume ends a suspension and appoints the person's pseudonyms again. After a failure, repeat the call.
+//
+// If a service key that is now revoked has overwritten the person's commitment, Resume also publishes their record
+// again, without its keys.
 func (s *Service) Resume(ctx context.Context, did string) error {
-	if _, err := s.Get(ctx, did); err != nil {
+	_, err := s.Get(ctx, did)
+	mismatch := is(err, reason.RecordMismatch)
+	if err != nil && !mismatch {
 		return err
 	}
 	if p, err := s.Summary(ctx, did); err != nil || !p.EraseAt.IsZero() {
 		return cmp.Or(err, error(reason.New(reason.ErasurePending, "")))
+	}
+	if mismatch {
+		if err := s.keys.repair(ctx, did); err != nil {
+			return err
+		}
 	}
 	// A queued suspension must not reach the ledger after the resumption.
 	if err := s.withdrawals.flush(ctx); err != nil {

@@ -6,6 +6,7 @@ package registry
 
 import (
 	"context"
+	"encoding/json"
 
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -25,6 +26,9 @@ type Ledger interface {
 	Refresh(ctx context.Context) error
 	// Prove fetches the evidence for the value that Get returns.
 	Prove(ctx context.Context, contract, key string) (*login.Evidence, error)
+	// Overwritten fetches the verified earlier values of a key, newest first, after which it was written only during
+	// a theft. A theft is the range of a bulk revocation of the operator, or of one of its service keys.
+	Overwritten(ctx context.Context, contract, key string) ([]json.RawMessage, error)
 	// Call runs commands in order, in as few transactions as possible. Get sees their writes when it returns.
 	Call(ctx context.Context, calls ...Call) ([]error, error)
 	// Appoint gives roles to bare keys or withdraws them.

@@ -31,6 +31,10 @@ func (h *host) Roles(id [32]byte, name, by string) (roles []contract.Role) {
 	if h.failed(err) || len(list) == 0 {
 		return nil
 	}
+	// A disabled key has no roles. A contract can thus end what a stolen key has begun, such as a porting.
+	if h.st.registry.needsCountersignature(h.st.registry.provenKey(id)) {
+		return nil
+	}
 	bare := h.isBare(id)
 	for _, a := range list {
 		if a.Role == name && a.Bare == bare {

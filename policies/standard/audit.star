@@ -50,7 +50,8 @@ def anchor(trail, previous, number, heads, retention, restored_to = None):
         "previous": previous,
         "time": now(),
         "heads": heads,
-        "keep_until": max(old["keep_until"], now() + retention),
+        "keep_until": now() + retention,
+        "earlier_until": max(old["keep_until"], old.get("earlier_until", 0)),  # when all earlier promises have ended
         "restored_to": restored_to,
         "accepted": old["accepted"] if restored_to == None else number,
     })

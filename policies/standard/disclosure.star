@@ -45,6 +45,9 @@ def current(id, parties):
     by, r = require_submitter("identity"), find(id)
     require(by in [r[p] for p in parties], NOT_A_PARTY, "this step belongs to another operator")
     require(now() < r["expires"] and pki.organisation(r["regulator"]).active, EXPIRED, "the request has ended")
+
+    # The thief of a regulator's key would have named a recipient of its own.
+    require(pki.roles(r["key"], "identity", r["regulator"]), EXPIRED, "the request has ended with the key that filed it")
     return r
 
 def approvers(r):

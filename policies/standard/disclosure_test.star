@@ -50,3 +50,11 @@ def test_both_operators_must_approve(t):
     t.equal([result["operator"] for result in t.get("request/" + ID)["results"]], ["op-two", "op-one"])
     t.advance(DAY)
     t.refused(EXPIRED, "disclose", two, id = ID, digest = sha256("r"))
+
+def test_a_request_ends_with_its_key(t):
+    regulator, one, _ = file_request(t)
+    t.appoint(regulator, "op-one", "disclose", ID)
+    t.call("confirm", one, id = ID)
+    t.call("refer", one, id = ID, home = "op-one", person = sha256("p"))
+    t.revoke(regulator)
+    t.refused(EXPIRED, "disclose", one, id = ID, digest = sha256("r"))

@@ -5,7 +5,7 @@ The commitment covers the person's keys and attributes. Only the home operator h
 Every command needs a submitting key to which its own admins gave the role "identity".
 """
 
-load("lib.star", "require_submitter")
+load("lib.star", "DAY", "require_submitter")
 
 NOT_AN_OPERATOR = 1
 BAD_PERSON = 2
@@ -69,11 +69,15 @@ def erase(id):
 command(erase, id = str)
 
 def port_out(id, version, to, expires):
-    """Lets another operator take over a person before `expires`, in Unix seconds. A change of the person cancels this."""
+    """Lets another operator take over a person before `expires`, in Unix seconds, and within a day.
+
+    A change of the person cancels this. So does the revocation of the submitting key, which may have been stolen.
+    """
     require(version == own(id)["version"], CHANGED, "the person has changed in the meantime")
     organisation = pki.organisation(to)
     require(organisation and "operator" in organisation.kinds, NOT_AN_OPERATOR, "a person can move only to an operator")
-    state.put("porting/" + id, {"to": to, "version": version, "expires": expires})
+    expires = min(expires, now() + DAY)
+    state.put("porting/" + id, {"to": to, "version": version, "expires": expires, "key": signers()[0].key})
 
 command(port_out, id = str, version = int, to = str, expires = int)
 
@@ -84,6 +88,7 @@ def port_in(id, version, commitment):
     person = state.get("person/" + id)
     unchanged = person["status"] == "active" and person["version"] == release["version"]
     require(unchanged and version == person["version"] + 1, CHANGED, "the person has changed in the meantime")
+    require(pki.roles(release["key"], "identity", person["operator"]), NOT_RELEASED, "the releasing key has ended")
     check_commitment(commitment)
     state.put("person/" + id, dict(person, operator = by, version = version, commitment = commitment))
     state.delete("porting/" + id)

@@ -42,3 +42,19 @@ def test_erasure_is_final(t):
     t.equal(t.get("person/" + id), {"operator": "op-one", "status": "erased", "version": 1, "commitment": b""})
     t.refused(UNKNOWN_PERSON, "resume", one, id = id)
     t.refused(ID_TAKEN, "enrol", one, id = id, commitment = sha256("a"))
+
+def test_a_release_ends_after_a_day_or_with_its_key(t):
+    t.organisation("op-one", "operator")
+    t.organisation("op-two", "operator")
+    one, two, id = t.service_key("op-one", "identity"), t.service_key("op-two", "identity"), "ab" * 16
+    release = {"id": id, "version": 1, "to": "op-two", "expires": 99999999999}
+    arrival = {"id": id, "version": 2, "commitment": sha256("b")}
+    t.call("enrol", one, id = id, commitment = sha256("a"))
+    t.call("port_out", one, release)
+    t.advance(86400)
+    t.refused(NOT_RELEASED, "port_in", two, arrival)
+    t.call("port_out", one, release)
+    t.revoke(one)
+    t.refused(NOT_RELEASED, "port_in", two, arrival)
+    t.call("port_out", t.service_key("op-one", "identity"), release)
+    t.call("port_in", two, arrival)

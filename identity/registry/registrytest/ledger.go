@@ -4,6 +4,7 @@ package registrytest
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -142,6 +143,11 @@ func (v *view) Refresh(context.Context) error { return v.request(func() {}) }
 
 func (v *view) Prove(context.Context, string, string) (*login.Evidence, error) {
 	return nil, errors.New("a ledger in memory has no proofs")
+}
+
+// Overwritten finds nothing, because a ledger in memory has no bulk revocations.
+func (v *view) Overwritten(context.Context, string, string) ([]json.RawMessage, error) {
+	return nil, nil
 }
 
 func (v *view) Call(_ context.Context, calls ...registry.Call) (results []error, err error) {
