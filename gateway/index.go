@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -19,14 +20,23 @@ const hookName = "gateway"
 
 // The gateway's own records in the view.
 const (
-	keyCA   = 'c' // SHA-256 of a registered CA certificate -> short name of its owner
-	keyName = 'n' // hash of an IKE identity, then SHA-256 of a certificate that has it -> notAfter in Unix seconds
+	keyCA     = 'c' // SHA-256 of a registered CA certificate -> short name of its owner
+	keyIssuer = 'i' // SHA-256 of a registered CA certificate -> its issuerID
+	keyName   = 'n' // hash of an IKE identity, then SHA-256 of a certificate that has it -> notAfter in Unix seconds
 )
 
 // index keeps the registered CAs, and the IKE identities of the certificates that CAs issued.
 func index(tx *mirror.Tx, e *mirror.Entry) error {
 	if ca, ok := e.Args.(*ledger.CA); ok {
 		owner, err := tx.Organisation(ca.Owner)
+		if err != nil {
+			return err
+		}
+		authority, err := profile.ParseAuthority(ca.Certificate)
+		if err != nil {
+			return err
+		}
+		err = tx.Set(issuerKey(ledger.Sum(ca.Certificate)), issuerID(authority.Subject, authority.KeyID()))
 		if err != nil {
 			return err
 		}
@@ -49,6 +59,8 @@ func caKey(der []byte) []byte {
 	hash := ledger.Sum(der)
 	return append([]byte{keyCA}, hash[:]...)
 }
+
+func issuerKey(ca ledger.Hash) []byte { return append([]byte{keyIssuer}, ca[:]...) }
 
 // attributeType matches the type of an attribute in a distinguished name as strongSwan prints it.
 var attributeType = regexp.MustCompile(`(^|, )[^,=]+=`)

@@ -18,6 +18,8 @@ const revocationLag = 15 * time.Second
 type flush struct {
 	size uint64 // of the gateway's view
 	time time.Time
+	// answers has what charon has fetched since. An SA drops it after its first check.
+	answers *relayed
 }
 
 // An awareness says whether charon refuses a certificate that is suspended or revoked.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"regexp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,7 @@ type statusProxy struct {
 	mu       sync.Mutex
 	fetching context.Context    // has ended during a pause
 	pause    context.CancelFunc // ends fetching
+	records  []*relayed         // each gets every answer
 }
 
 func newStatusProxy(client *http.Client) *statusProxy {
@@ -60,22 +62,44 @@ func (p *statusProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	context.AfterFunc(r.Context(), cancel)
 
-	answer, err := p.forward(ctx, r)
+	request, err := io.ReadAll(io.LimitReader(r.Body, maxOCSPRequest))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	response, err := p.forward(ctx, r, request)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
-	defer answer.Body.Close()
-	w.WriteHeader(answer.StatusCode)
-	_, _ = io.Copy(w, io.LimitReader(answer.Body, maxCRL)) // An answer is signed, so charon refuses a part of one.
+	defer response.Body.Close()
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxCRL)) // It is signed, so charon refuses a part of one.
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+		return
+	}
+	if response.StatusCode != http.StatusOK {
+		http.Error(w, response.Status, http.StatusBadGateway)
+		return
+	}
+	p.mu.Lock()
+	records := p.records
+	p.mu.Unlock()
+	for _, record := range records {
+		record.add(request, answer)
+	}
+	_, _ = w.Write(answer)
+}
+
+// recordIn sets where the proxy records the answers from now on. It ignores nil.
+func (p *statusProxy) recordIn(records ...*relayed) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.records = slices.DeleteFunc(records, func(r *relayed) bool { return r == nil })
 }
 
 // forward sends charon's request to its server. It follows redirects, as charon would.
-func (p *statusProxy) forward(ctx context.Context, r *http.Request) (*http.Response, error) {
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxOCSPRequest))
-	if err != nil {
-		return nil, err
-	}
+func (p *statusProxy) forward(ctx context.Context, r *http.Request, body []byte) (*http.Response, error) {
 	target := *r.URL
 	target.Path = shardPath.ReplaceAllString(target.Path, "${1}all.crl")
 	request, err := http.NewRequestWithContext(ctx, r.Method, target.String(), bytes.NewReader(body))

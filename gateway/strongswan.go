@@ -86,6 +86,7 @@ type tunnelWatcher struct {
 	roundDone func()      // from proxy.pauseIfLate
 	checking  atomic.Bool // set during checkSA
 	listSoon  bool        // the history may lack an SA
+	misled    bool        // charon's cache may have an answer that lacks a revocation
 
 	// The readiness checks read these fields.
 	roundBegan   atomic.Pointer[time.Time] // nil between rounds
@@ -191,6 +192,8 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 func (w *tunnelWatcher) flush(ctx context.Context) error {
 	size, lastChange := w.g.position()
 	now := w.g.Now()
+	answers := newRelayed()
+	w.proxy.recordIn(w.history.flushed.answers, answers) // A handshake in progress may count for either flush.
 	if _, err := w.charon.call(ctx, "flush-certs", nil); err != nil {
 		return err
 	}
@@ -200,7 +203,9 @@ func (w *tunnelWatcher) flush(ctx context.Context) error {
 		return err
 	}
 	w.changed = w.g.changedDIDs(w.history.flushed.size, len(w.history.sas))
-	w.history.flushed = flush{size: size, time: now}
+	w.history.flushed = flush{size: size, time: now, answers: answers}
+	w.proxy.recordIn(answers)
+	w.misled = false
 	w.history.uncheckAll()
 	if lastChange != w.lastChange {
 		w.lastChange = lastChange
@@ -222,7 +227,7 @@ func (w *tunnelWatcher) sweep(ctx context.Context) error {
 			return err
 		}
 	}
-	if w.history.flushed.time.Before(w.settled) {
+	if w.misled || w.history.flushed.time.Before(w.settled) {
 		return w.flush(ctx)
 	}
 	w.history.uncheckAll()
@@ -339,7 +344,7 @@ func (w *tunnelWatcher) enforceOne(ctx context.Context, key saKey) error {
 	sa := w.history.sas[key]
 	delete(w.history.unchecked, key)
 	w.checking.Store(true)
-	refusal, err := w.g.checkSA(&sa, w.history.flushed)
+	refusal, err := w.checkSA(&sa)
 	w.checking.Store(false)
 	if err != nil {
 		return err
@@ -370,8 +375,9 @@ func (w *tunnelWatcher) enforceOne(ctx context.Context, key saKey) error {
 	return nil
 }
 
-// checkSA returns why an SA must end, or nil, and sets sa.did. last is the last flush of charon's cache.
-func (g *Gateway) checkSA(sa *ikeSA, last flush) (refusal *reason.Error, err error) {
+// checkSA returns why an SA must end, or nil, and sets sa.did.
+func (w *tunnelWatcher) checkSA(sa *ikeSA) (refusal *reason.Error, err error) {
+	g := w.g
 	if sa.queued > maxQueuedTasks {
 		return reason.New(reason.PeerBacklog, "%d are waiting, and the limit is %d", sa.queued, maxQueuedTasks), nil
 	}
@@ -388,6 +394,9 @@ func (g *Gateway) checkSA(sa *ikeSA, last flush) (refusal *reason.Error, err err
 	}
 	err = g.view.Read(func(s *mirror.State) error {
 		certs, err := certificatesNamed(s, sa.identity, sa.after.time)
+		if err != nil {
+			return err
+		}
 		// Any organisation can publish a certificate with the same subject, so only the trusted issuers count.
 		certs = slices.DeleteFunc(certs, func(c *mirror.Certificate) bool {
 			return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor))
@@ -395,10 +404,41 @@ func (g *Gateway) checkSA(sa *ikeSA, last flush) (refusal *reason.Error, err err
 		if len(certs) > 0 {
 			sa.did = certs[0].DID
 		}
-		refusal = g.rules.Load().decideSA(*sa, certs, last, now)
-		return err
+		rules := g.rules.Load()
+		refusal = rules.decideSA(*sa, certs, w.history.flushed, now)
+		if refusal != nil {
+			return nil
+		}
+		overlooked, err := sa.after.overlooked(s, certs)
+		if err != nil {
+			return err
+		}
+		sa.after.answers = nil // Later answers have had no part in this handshake.
+		if overlooked != nil {
+			w.misled = true
+			refusal = rules.Decide(overlooked, now)
+		}
+		return nil
 	})
 	return refusal, err
+}
+
+// overlooked returns a suspended or revoked certificate that charon should know of since the flush, but that an answer
+// has let pass. It returns nil if there is none.
+func (f flush) overlooked(s *mirror.State, certs []*mirror.Certificate) (*mirror.Certificate, error) {
+	for _, c := range certs {
+		if f.answers == nil || c.Status == ledger.Good || f.awareness(c) != aware {
+			continue
+		}
+		issuer, err := s.Get(hookName, issuerKey(c.CA))
+		if err != nil {
+			return nil, err
+		}
+		if f.answers.admits(issuer, c.SerialNumber) {
+			return c, nil
+		}
+	}
+	return nil, nil
 }
 
 // changedDIDs returns the DIDs of at most limit certificates that have changed since the view had a size. The result

@@ -188,6 +188,44 @@ func TestThiefInAnotherShard(t *testing.T) {
 		`AUTHENTICATION_FAILED.* failed$`)
 }
 
+// TestThiefWithStaleAnswers lets charon fetch a valid CRL or OCSP response from before a revocation. The revoked
+// certificate's cell also has a good one, so the identity alone does not give the thief away.
+func TestThiefWithStaleAnswers(t *testing.T) {
+	s, onCell, _ := newThiefSite(t)
+	s.run(`cp -r GOOD STOLEN; enrol GOOD
+		shard=$(openssl x509 -in STOLEN/op.pem -noout -ext crlDistributionPoints | grep -o 'http.*')
+		curl -fsS -o crl ${shard%/*}/all.crl
+		openssl ocsp -issuer segw/x509ca/issuer.pem -cert STOLEN/op.pem -no_nonce -noverify -respout ocsp \
+			-url $(openssl x509 -in STOLEN/op.pem -noout -ocsp_uri)
+		quorate cert revoke --signer STOLEN/op.key STOLEN/op.pem`)
+	s.background("python3", "-c", `from http.server import *
+class Handler(SimpleHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
+HTTPServer(("127.0.0.1", 83), Handler).serve_forever()`)
+	s.connectAs(onCell, "SUSPENDED")
+	s.eventually(`swanctl --list-sas`, `established (2[5-9]|[3-9]\d)s ago`) // The gateway expects a lag until then.
+	for _, kind := range []string{"ocsp", "crl"} {
+		if kind == "crl" {
+			s.lab.Gateway.Settings += "\ncharon { plugins { revocation { enable_ocsp = no } } }"
+			s.restartCharon()
+			s.eventually(askReady, `200 ok$`)
+		}
+		s.write("segw/stale.conf", fmt.Sprintf(`authorities { issuer { cacert = issuer.pem
+			%[1]s_uris = http://127.0.0.1:83/%[1]s } }`, kind))
+		testkit.Check(t, s.lab.Cell.RestartCharon())
+		s.run(`swanctl --load-authorities --file $PWD/segw/stale.conf; swanctl --flush-certs; : > segw/charon.log
+			cp STOLEN/op.pem cell/x509/cell.pem; cp STOLEN/op.key cell/private/cell.key
+			` + onCell + ` sh -c 'swanctl --load-all; swanctl --initiate --child core --timeout 20' || true`)
+		s.eventually(`cat segw/charon.log`, `established between.*ACME-GOOD`)
+		s.eventually(`swanctl --list-sas > sas; ! grep ACME-GOOD sas`, `ok$`)
+	}
+	s.run(`swanctl --load-all`)
+	s.eventually(`swanctl --list-certs --type x509_crl`, `^ ok$`) // The gateway flushes the stale CRL by itself.
+	s.connectAs(onCell, "GOOD")
+}
+
 // TestThiefQueuesTasks lets a cell leave charon's requests unanswered. The test queues them by a command, where a thief
 // would wait for the timers of many CHILD SAs. The gateway must end such a tunnel while it can still see it, and must
 // not be ready if it comes too late.
