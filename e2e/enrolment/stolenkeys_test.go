@@ -68,6 +68,9 @@ for version in 2 3; do
 done
 quorate contract call --signer service.key apps register id=corp_thief name=Payroll origin=https://thief.example \
 	kind=server sector=thief.example
+quorate contract call --signer service.key apps rotate id=corp_thief rotations=999999999
+quorate contract call --signer service.key apps rotate id=corp_thief rotations=1000000000
+quorate contract call --signer service.key persons enrol id=$FALSE_PERSON commitment=$PERSON$PERSON
 kid=$(quorate contract get endpoints corp | grep -oP '"kid":"\K[^"]+' | tail -1)
 quorate contract call --signer service.key endpoints update 'keys=[
 	{"kid": "rogue", "kty": "OKP", "crv": "Ed25519", "x": "added"},
@@ -87,6 +90,7 @@ func TestStolenKeysGuide(t *testing.T) {
 	s.setenv("QUORATE_CONFIG", s.path("contexts/config.json"))
 	s.setenv("HTTP", fmt.Sprint("http://localhost:", port+2))
 	s.setenv("ADMINS", "--signer admin.key")
+	s.setenv("FALSE_PERSON", strings.Repeat("f", 32))
 	testkit.Check(t, os.Mkdir(s.path("q"), 0o755))
 	testkit.Check(t, os.WriteFile(s.path("q/env"), nil, 0o644))
 	s.run(fmt.Sprint("quorate init corp --vendor --operator --dns corp.example --host localhost --port ", port))
@@ -140,6 +144,7 @@ func TestStolenKeysGuide(t *testing.T) {
 	s.eventually("quorate contract get endpoints corp > got; ! grep swapped got", "")
 	take("15.", "(?m)^corp_thief$", "(?m)^person/[0-9a-f]{32}$", "name=Erin")
 	s.run("quorate contract query apps apps > got; ! grep corp_thief got")
+	s.run("quorate contract get persons person/$FALSE_PERSON", "erased")
 
 	// A commitment from after the eviction stands until its own key is revoked.
 	s.run(`quorate key new spare; quorate org key register --kind service $ADMINS spare.key

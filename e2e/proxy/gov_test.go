@@ -39,8 +39,8 @@ func govCases() []commandCase {
 			[]string{"channel", "receipts", "transactions"}, true, proposalShows("withdrawn")},
 		{"gov show", "gov show", (*world).approvedProposal, plain,
 			[]string{"proposals", "records", "entries", "receipts"}, false, (*world).sameProposalOutput},
-		{"gov list", "gov list", (*world).approvedProposal, noArgs, []string{"proposals", "records", "entries"}, true,
-			nil},
+		{"gov list", "gov list", (*world).approvedProposal, noArgs,
+			[]string{"proposals", "records", "entries", "epoch"}, true, nil},
 		{"gov member rotate", "gov member rotate", (*world).newNodeConfig, (*world).rotateArgs,
 			[]string{"channel", "records", "entries", "epoch"}, true, (*world).followsTrueSet},
 	}

@@ -62,7 +62,9 @@ def own(id):
 def rotate(id, rotations):
     """Records how often an app's credentials have been replaced. The number never falls."""
     app = own(id)
-    require(rotations < 1000000000, BAD_APP, "the number is too large")
+
+    # A fixed maximum would let the thief of a service key use up all numbers with one call.
+    require(rotations < app["rotations"] + 1000000000, BAD_APP, "the number is too large")
     state.put("app/" + id, dict(app, rotations = max(rotations, app["rotations"])))
 
 command(rotate, id = str, rotations = int)
