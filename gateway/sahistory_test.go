@@ -18,10 +18,10 @@ func TestSAHistory(t *testing.T) {
 	type section = map[string]any
 	revoked := cell(func(c *mirror.Certificate) { c.Status, c.Since, c.Cause = ledger.Revoked, noon, 10 })
 	flushes := map[string]flush{
-		"before": {10, noon.Add(-time.Second)},
-		"behind": {10, noon.Add(time.Minute)},
-		"soon":   {11, noon.Add(time.Second)},
-		"later":  {11, noon.Add(2 * time.Minute)},
+		"before": {size: 10, time: noon.Add(-time.Second)},
+		"behind": {size: 10, time: noon.Add(time.Minute)},
+		"soon":   {size: 11, time: noon.Add(time.Second)},
+		"later":  {size: 11, time: noon.Add(2 * time.Minute)},
 	}
 	for steps, want := range map[string]string{
 		"before up soon":                   "ends",
