@@ -179,6 +179,36 @@ func (ms Members) Links(ctx context.Context) ([]ledger.MemberSetLink, error) {
 	return ms.links(ctx, beforeSetOf(ms.c.Trust()))
 }
 
+// ReportedMembers is what a node says about the members. It is unverified.
+type ReportedMembers struct {
+	Links []ledger.MemberSetLink // all member sets, oldest first
+	Set   *ledger.MemberSet      // the last of them
+	AsOf  time.Time              // of the node's checkpoint; zero unless a quorum of Set has cosigned that
+}
+
+// Reported returns the members as a node reports them. It needs no valid trust policy, and proves nothing.
+func (ms Members) Reported(ctx context.Context) (*ReportedMembers, error) {
+	links, err := ms.links(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	set, err := ledger.ParseMemberSet(links[len(links)-1].Document)
+	if err != nil {
+		return nil, untrusted("member set: %v", err)
+	}
+	note, err := ms.c.transport.get(ctx, ms.c.transport.v1("/checkpoint"))
+	if err != nil {
+		return nil, err
+	}
+	reported := &ReportedMembers{Links: links, Set: set}
+	for _, postQuantum := range []bool{false, true} { // The kind of the client's policy decides what the node sends.
+		if v, err := set.PolicyOfKind(postQuantum, 0, 0).Verify(note); err == nil {
+			reported.AsOf = time.Unix(int64(v.Time), 0)
+		}
+	}
+	return reported, nil
+}
+
 // links returns the member sets whose record keys are greater than after.
 func (ms Members) links(ctx context.Context, after []byte) ([]ledger.MemberSetLink, error) {
 	ctx = WithAnnounced(ctx) // The members have signed each set.

@@ -51,8 +51,8 @@ func isOlder(p, current *tlog.Policy, now time.Time) bool {
 		return false
 	case p.Set.Number < current.Set.Number: // An unusually late expiry does not show when p was issued.
 		return p.Expires < current.Expires || p.Expires > now.Add(ledger.PolicyLifetime+day).Unix()
-	case *p.Set == *current.Set:
-		return p.Expires != 0 && p.Expires < current.Expires
+	case *p.Set == *current.Set: // A policy from a clock that was ahead only seems to be the newer one.
+		return p.Expires != 0 && p.Expires < current.Expires && CheckLifetime(current, now) == nil
 	}
 	return false
 }

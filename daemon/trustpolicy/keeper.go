@@ -8,7 +8,9 @@
 // fail; see [client.Nodes].
 //
 // A renewal needs a recent checkpoint that a quorum of the newest known members has cosigned; see
-// [client.Members.Membership]. A policy that has expired is never renewed.
+// [client.Members.Membership]. No node's answer renews a policy that has expired, because former members could have
+// signed it. A person confirms the members instead; see [Keeper.CheckExpiry]. The exception is the folder of a sole
+// member; see [NodeData].
 package trustpolicy
 
 import (
@@ -61,6 +63,10 @@ type Config struct {
 	Log      *slog.Logger // nil discards the log
 	// Classical makes the Keeper refuse a post-quantum policy, with the code reason.ClassicalOnly.
 	Classical bool
+	// Own is the node in the same folder, or nil.
+	Own *OwnNode
+	// ReaderName is the value of --reader in the command that replaces an expired policy. It may be empty.
+	ReaderName string
 }
 
 // A Keeper keeps one channel's trust policy valid. It is safe for concurrent use.
@@ -78,7 +84,7 @@ type Keeper struct {
 }
 
 // Open returns a Keeper with the newer of the configured policy and the copy. It neither writes a file nor contacts a
-// node. If the policy has expired, the error has the code reason.PolicyExpired and says how to replace it.
+// node. The policy may have expired, so that a daemon can start and wait for a new one.
 func Open(cfg Config) (*Keeper, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Client.Now == nil {
@@ -92,6 +98,7 @@ func Open(cfg Config) (*Keeper, error) {
 	settings.Nodes, settings.Policy, settings.Channel = slices.Clone(settings.Nodes), k.current.policy,
 		channelOf(k.current.policy)
 	settings.Announced = guardedTransport(cfg.Outbound)
+	settings.AllowExpired = true
 	var err error
 	if k.client, err = client.New(settings); err != nil {
 		return nil, input.Usage(err)
@@ -100,23 +107,34 @@ func Open(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// Check reports whether [Open] would succeed with the given files, nodes, [Config.Classical] and clock.
+// Check reports whether [Open] would succeed with the given files, nodes, [Config.Classical] and clock. It also
+// fails if the policy has expired; see [Keeper.CheckExpiry].
 func Check(file, copy string, nodes []string, classical bool, now func() time.Time) error {
-	_, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes, Now: now}})
-	return err
+	k, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes, Now: now}})
+	if err != nil {
+		return err
+	}
+	return k.CheckExpiry(context.Background())
 }
 
-// InEffect returns the path of the policy that [Open] would use at the given time: file or copy.
+// InEffect returns the path of the policy that [Open] would use at the given time: file or copy. It may have expired.
 func InEffect(file, copy string, now time.Time) (string, error) {
-	k := &Keeper{cfg: Config{File: file, Copy: copy, Log: slog.New(slog.DiscardHandler)}}
-	k.cfg.Client.Now = func() time.Time { return now }
-	if err := k.load(); err != nil {
+	current, err := loadFiles(file, copy, now)
+	if err != nil {
 		return "", err
 	}
-	if kept, _ := readCopy(copy); kept.policy != nil && same(kept.policy, k.current.policy) {
+	if kept, _ := readCopy(copy); kept.policy != nil && same(kept.policy, current.policy) {
 		return copy, nil
 	}
 	return file, nil
+}
+
+// loadFiles returns the policy that Open would use at the given time.
+func loadFiles(file, copy string, now time.Time) (sourced, error) {
+	k := &Keeper{cfg: Config{File: file, Copy: copy}}
+	k.cfg.Client.Now = func() time.Time { return now }
+	err := k.load()
+	return k.current, err
 }
 
 // installed reads the policy that the admin configured.
@@ -143,7 +161,7 @@ func (k *Keeper) load() error {
 		k.current = choose(kept, installed, k.now())
 	}
 	k.unsaved = k.current != kept
-	return k.checkExpiry(k.current.policy)
+	return nil
 }
 
 // Client returns the client that always has the current policy.
@@ -165,8 +183,8 @@ func (k *Keeper) Monitor(d *daemon.Daemon) {
 		return []daemon.Expiry{{Kind: "trust_policy", Name: k.client.Name(), At: time.Unix(at, 0), Automatic: true}}
 	})
 	d.Check("policy", func(context.Context) error {
-		if k.Policy().ExpiredAt(k.now().Unix()) { // The log has the details, which are not public.
-			return errors.New("the trust policy has expired; the log says how to replace it")
+		if k.Expired() {
+			return ErrExpired
 		}
 		return nil
 	})
@@ -229,8 +247,8 @@ func (k *Keeper) readFile() error {
 // ask renews the policy from the nodes, if that is due.
 func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	old, now := k.current.policy, k.now()
-	if err := k.checkExpiry(old); err != nil {
-		return err
+	if k.Expired() {
+		return k.renewExpired(ctx)
 	}
 	// The client has followed a change by itself.
 	changed := k.client.Trust().Policy().Fingerprint() != old.Fingerprint()
@@ -245,13 +263,24 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	}
 	k.asked = now
 	k.learnNodes(ctx, m.Set)
-	// The year starts at the time that the members attested to, so repeating one answer gains nothing.
-	next := m.Policy(min(now.Unix(), m.Epoch.AsOf.Unix()) + int64(ledger.PolicyLifetime/time.Second))
-	if next.Fingerprint() == old.Fingerprint() && logOf(next) <= logOf(old) &&
-		!differsByADay(old.Expires, next.Expires) {
+	next := m.Policy(renewedExpiry(now, m.Epoch.AsOf))
+	if !worthStoring(old, next) {
 		return nil
 	}
 	return k.use(sourced{next, k.current.source}, "renewed the trust policy")
+}
+
+// renewedExpiry returns the expiry of a renewed policy, in seconds since 1970. The year starts at the time that the
+// members attested to, so repeating one answer gains nothing.
+func renewedExpiry(now, attested time.Time) int64 {
+	return min(now.Unix(), attested.Unix()) + int64(ledger.PolicyLifetime/time.Second)
+}
+
+// worthStoring reports whether a renewal changes enough. An earlier expiry counts too, because the old one may be from
+// a time when the clocks were ahead.
+func worthStoring(old, next *tlog.Policy) bool {
+	return next.Fingerprint() != old.Fingerprint() || logOf(next) > logOf(old) ||
+		differsByADay(old.Expires, next.Expires)
 }
 
 // use gives a policy to the client.
@@ -295,28 +324,15 @@ func (k *Keeper) report(fileErr, askErr error) {
 	default:
 		return
 	}
-	if message != k.warning || now.Sub(k.warnedAt).Abs() >= warnInterval {
-		k.warning, k.warnedAt = message, now
+	warning := message
+	if repair, ok := errors.AsType[RepairError](askErr); ok {
+		warning = repair.Error() // The command changes when a node starts to answer.
+	}
+	if warning != k.warning || now.Sub(k.warnedAt).Abs() >= warnInterval {
+		k.warning, k.warnedAt = warning, now
 		k.cfg.Log.Log(context.Background(), level, message, "expires", expiryOf(p), "error",
 			errors.Join(askErr, fileErr))
 	}
-}
-
-// checkExpiry returns an error with the steps to take if p has expired.
-func (k *Keeper) checkExpiry(p *tlog.Policy) error {
-	if !p.ExpiredAt(k.now().Unix()) {
-		return nil
-	}
-	node := "URL"
-	if nodes := k.cfg.Client.Nodes; len(nodes) > 0 {
-		node = client.RedactURL(nodes[0])
-		for _, other := range nodes[1:] { // After a year, the first node may be gone.
-			node += "," + client.RedactURL(other)
-		}
-	}
-	return reason.New(reason.PolicyExpired,
-		"the trust policy expired on %s and cannot renew itself; ask two members for the fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s",
-		expiryOf(p), node, channelOf(p), k.cfg.File)
 }
 
 func differsByADay(a, b int64) bool { return max(a-b, b-a) >= int64(day/time.Second) }

@@ -293,8 +293,7 @@ func TestWarnsAndExpires(t *testing.T) {
 	// The nodes' return does not help, but a new file does, without a restart.
 	w.pass(0)
 	w.want(k.Renew(t.Context()), reason.PolicyExpired)
-	_, err := trustpolicy.Open(w.cfg)
-	w.want(err, reason.PolicyExpired)
+	w.want(w.read(w.open().Client()), reason.PolicyExpired)
 	w.install(w.issue())
 	w.renew(k)
 	if err := w.read(k.Client()); err != nil || !ready() {

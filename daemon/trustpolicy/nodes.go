@@ -49,6 +49,9 @@ func (k *Keeper) AddNodes(list []ledger.Announcement) {
 // and renews the policy if they have changed. A command calls it before its first request, so that it knows a new
 // member after one run.
 func (k *Keeper) CheckNodes(ctx context.Context) {
+	if k.Expired() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	k.mu.Lock()

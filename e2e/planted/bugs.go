@@ -6,6 +6,6 @@ import "slices"
 var bugs = slices.Concat(
 	commitBugs, cosignBugs, orderBugs, queueBugs, nodeBugs,
 	durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
-	cardBugs, gatewayBugs, loginBugs, silenceBugs,
+	cardBugs, gatewayBugs, loginBugs, silenceBugs, policyBugs,
 	answerBugs, historyBugs, theftBugs,
 )

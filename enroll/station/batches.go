@@ -115,7 +115,7 @@ type uploadFailure struct {
 
 // uploadBatches replaces the stale batches, and uploads the closed ones in order.
 func (s *Station) uploadBatches(ctx context.Context) error {
-	policyErr := s.openPolicy()
+	policyErr := s.openPolicy(ctx)
 	for {
 		if err := s.replaceStale(ctx); err != nil {
 			return err
@@ -154,9 +154,12 @@ func postpones(code reason.Code) bool {
 
 // openPolicy opens the trust policy unless it is open. One that has expired while the factory was offline stops only
 // the uploads, until a person replaces the file.
-func (s *Station) openPolicy() error {
-	if s.policy.Load() != nil {
-		return nil
+func (s *Station) openPolicy(ctx context.Context) error {
+	if keeper := s.policy.Load(); keeper != nil {
+		if keeper.Expired() {
+			_ = keeper.Renew(ctx) // This reads the file again, and logs the repair.
+		}
+		return keeper.CheckExpiry(ctx)
 	}
 	keeper, err := trustpolicy.Open(trustpolicy.Config{
 		Classical: true,
@@ -166,11 +169,12 @@ func (s *Station) openPolicy() error {
 		Outbound:  s.cfg.Outbound,
 		Log:       s.Log,
 	})
-	if err == nil {
-		s.policy.Store(keeper)
-		s.Go(keeper.Run)
+	if err != nil {
+		return err
 	}
-	return err
+	s.policy.Store(keeper)
+	s.Go(keeper.Run)
+	return keeper.CheckExpiry(ctx)
 }
 
 // upload submits a batch and stores its results. It marks the batch as stale if its file is lost or damaged.

@@ -28,6 +28,8 @@ type Remote struct {
 	readerKey ledger.Signer // once it is open
 	wait      time.Duration
 	MaxAge    time.Duration // oldest accepted proof if there is no --max-age flag; 0 accepts any
+	// AwaitsPolicy is set for a daemon, which starts with an expired trust policy and waits for a new one.
+	AwaitsPolicy bool
 }
 
 // Flags adds the flags to a command.
@@ -52,6 +54,14 @@ func (r *Remote) ReaderKey() (_ ledger.Signer, err error) {
 		r.readerKey, _, err = input.ReadSigner(r.reader)
 	}
 	return r.readerKey, err
+}
+
+// ReaderName returns the value of --reader for a printed command. It leaves out a URI that has a PIN.
+func (r *Remote) ReaderName() string {
+	if strings.Contains(r.reader, "pin-value") {
+		return "KEY"
+	}
+	return r.reader
 }
 
 // Client returns a client for the trust policy's channel.

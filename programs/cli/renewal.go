@@ -45,7 +45,7 @@ func OpenPolicy(cfg trustpolicy.Config) (_ *trustpolicy.Keeper, err error) {
 // RenewingClient is like [Remote.Client], for a command that keeps running or runs from a timer. It starts from the
 // renewed policy in the file copy, and renews that if it is a day old. It then keeps renewing it until the command's
 // context ends. If copy is empty, the file is in systemd's $STATE_DIRECTORY, or else in the user's configuration
-// directory. If log is nil, warnings go to standard error.
+// directory. If log is nil, warnings go to standard error. An expired policy is an error, unless r.AwaitsPolicy.
 func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, *trustpolicy.Keeper, error) {
 	cfg, err := r.clientConfig()
 	if err != nil {
@@ -56,15 +56,23 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 		copy = policyCopyIn(dir, r.Policy)
 	}
 	k, err := OpenPolicy(trustpolicy.Config{
-		File:   r.Policy,
-		Copy:   cmp.Or(copy, defaultPolicyCopy(ctx, r.Policy)),
-		Client: cfg,
-		Log:    cmp.Or(log, warningLog(r.Cmd)),
+		File:       r.Policy,
+		Copy:       cmp.Or(copy, defaultPolicyCopy(ctx, r.Policy)),
+		Client:     cfg,
+		Log:        cmp.Or(log, warningLog(r.Cmd)),
+		ReaderName: r.ReaderName(),
 	})
 	if err != nil {
 		return nil, nil, err
 	}
 	r.noteClient(k.Client())
+	if k.Expired() && r.AwaitsPolicy {
+		go k.Run(ctx)
+		return k.Client(), k, nil
+	}
+	if err := k.CheckExpiry(ctx); err != nil {
+		return nil, nil, err
+	}
 	k.CheckNodes(ctx)
 	renewDaily(ctx, k)
 	go func() {
@@ -89,12 +97,12 @@ func warningLog(cmd *cobra.Command) *slog.Logger {
 }
 
 // useContextPolicy points --policy at the renewed copy of a context's trust policy, if there is one. A command that
-// contacts nodes renews the copy first. If the policy cannot be used, the function warns and leaves the flag as it is,
+// contacts nodes renews the copy first. If the policy cannot be read, the function warns and leaves the flag as it is,
 // because some commands work without a policy.
 func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 	flag, copy := cmd.Flags().Lookup("policy"), defaultPolicyCopy(cmd.Context(), saved.Policy)
 	if _, online := flag.Annotations[asksNodes]; online {
-		if k, err := openContextPolicy(cmd, saved); err == nil {
+		if k, err := openContextPolicy(cmd, saved); err == nil && !k.Expired() {
 			renewDaily(cmd.Context(), k)
 		}
 	}
@@ -123,17 +131,23 @@ func KeptClient(cmd *cobra.Command, file string, cfg client.Config) (*client.Cli
 	if err != nil {
 		return nil, err
 	}
+	if err := k.CheckExpiry(cmd.Context()); err != nil {
+		return nil, err
+	}
 	k.CheckNodes(cmd.Context())
 	return k.Client(), nil
 }
 
 // openUserPolicy returns the keeper of a trust policy file whose copy is in the user's configuration directory.
 func openUserPolicy(cmd *cobra.Command, file string, cfg client.Config) (*trustpolicy.Keeper, error) {
+	var r Remote
+	r.reader, _ = cmd.Flags().GetString("reader")
 	return OpenPolicy(trustpolicy.Config{
-		File:   file,
-		Copy:   defaultPolicyCopy(cmd.Context(), file),
-		Log:    warningLog(cmd),
-		Client: cfg,
+		File:       file,
+		Copy:       defaultPolicyCopy(cmd.Context(), file),
+		Log:        warningLog(cmd),
+		Client:     cfg,
+		ReaderName: r.ReaderName(),
 	})
 }
 

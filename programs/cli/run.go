@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -78,7 +79,7 @@ func execute(ctx context.Context, root *cobra.Command) error {
 	if cmd.Name() == "revoke" || cmd.Name() == "adopt" {
 		err = NotRevoked(err)
 	}
-	return use.explain(err)
+	return use.explain(withRepair(cmd, err))
 }
 
 // stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with
@@ -218,6 +219,9 @@ func Message(err error) string {
 	}
 	if owners := explainPermission(err); owners != "" {
 		return text + "\n  " + Printable(owners)
+	}
+	if _, ok := errors.AsType[trustpolicy.RepairError](err); ok {
+		return text // The command stays last, where it is easy to copy.
 	}
 	if c, ok := reason.CodeOf(err); ok {
 		text += "\n  " + reason.Of(c).Sentence

@@ -86,6 +86,10 @@ type MemberSet struct {
 	AsOf        time.Time `json:"as_of,omitzero"` // zero for a set that is not yet in effect
 
 	Candidate *Candidate `json:"candidate,omitempty"` // only for the current set
+
+	// Unverified says that no trust policy proves the set. ReportedBy is then the URL of the node that it is from.
+	Unverified bool   `json:"unverified,omitempty"`
+	ReportedBy string `json:"reported_by,omitempty"`
 }
 
 // A Member is a member of a [MemberSet].

@@ -30,6 +30,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -238,6 +239,14 @@ func (c *Config) CheckFiles() (err error) {
 		err = errors.Join(err, c.Node.CheckFiles())
 	}
 	return errors.Join(err, c.nodeErr)
+}
+
+// PolicyFiles returns the paths of the folder's trust policy, and of the copy that its daemon renews.
+func (c *Config) PolicyFiles() (file, copy string) {
+	if s := c.Service; s != nil {
+		return s.Path(s.Ledger.Policy), s.StatePath(trustpolicy.CopyName)
+	}
+	return c.Node.PolicyFiles()
 }
 
 // in returns a path of the layout within a folder.

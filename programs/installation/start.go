@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -59,6 +60,7 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 		service.Ledger.Nodes = slices.Concat([]string{"http://" + pipes.address}, service.Ledger.Nodes[1:])
 		dial = pipes.dial
 		i.node = startNode(cfg, w, d, pipes)
+		service.OwnNode = &trustpolicy.OwnNode{URL: cfg.NodeURL, Data: i.node.data}
 		d.Warning("node", i.node.check)
 		if cfg.Node != nil || errors.Is(cfg.nodeErr, keystore.ErrUnavailable) {
 			d.WatchDisk(cfg.Path(NodeDataDir))
@@ -253,4 +255,29 @@ func (n *startingNode) check(ctx context.Context) error {
 		return (*health)(ctx)
 	}
 	return errors.New("starting")
+}
+
+// data implements trustpolicy.OwnNode.Data.
+func (n *startingNode) data(ctx context.Context) *trustpolicy.NodeData {
+	select {
+	case <-n.started:
+	case <-ctx.Done():
+		return nil
+	}
+	for n.err == nil && !n.ended.Load() {
+		// After a start or a suspend, the node needs a moment to cosign again.
+		data := n.member.NodeData(ctx)
+		if data != nil && n.cfg.Now().Sub(data.AsOf) <= daemon.MaxReadyAge {
+			// A database on another machine remembers the members even if this whole folder is an old copy.
+			seen, err := n.cfg.Service.MemberSetSeen(ctx)
+			if err != nil || seen > data.Set.Number {
+				return nil
+			}
+			return data
+		}
+		if !daemon.Sleep(ctx, 50*time.Millisecond) {
+			break
+		}
+	}
+	return nil
 }

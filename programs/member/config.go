@@ -371,6 +371,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		cfg.replica, err = c.openReplica(cfg.Log)
 		return cfg, err
 	}
+	cfg.policyFile, cfg.policyCopy = c.PolicyFiles()
 	_, err = os.Lstat(c.Path(MovedFile))
 	cfg.moved, cfg.accepted = err == nil, c.followAcceptedDecision(cfg.Log)
 	if c.ListenPeers != "" {

@@ -58,6 +58,8 @@ type MemberConfig struct {
 	logWaiting  bool              // log the members that the node is waiting for
 	seen        node.Sighting     // see node.Config.Seen
 	setFile     string            // records the newest member set; may be empty
+	policyFile  string            // see Config.PolicyFiles; may be empty
+	policyCopy  string            // see Config.PolicyFiles
 	moved       bool              // see MovedFile
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
@@ -209,6 +211,9 @@ func (m *Member) serve(ctx context.Context) (err error) {
 		m.Daemon.Go(m.finishRotations)
 		if m.cfg.setFile != "" {
 			m.Daemon.Go(m.recordMemberSets)
+		}
+		if m.cfg.policyFile != "" && m.cfg.Within == nil { // A service renews the policy itself.
+			m.Daemon.Go(m.renewPolicy)
 		}
 		if m.channel.genesis.MainSet != nil {
 			m.Daemon.Go(m.relayProofs)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,9 +57,10 @@ func (c *Config) openReplica(log *slog.Logger) (*replica, error) {
 
 // openPolicy opens a replica's trust policy, whose renewed copy lies next to the data directory.
 func (c *Config) openPolicy(log *slog.Logger) (*trustpolicy.Keeper, error) {
+	file, copy := c.PolicyFiles()
 	return trustpolicy.Open(trustpolicy.Config{
-		File:      c.Path(bootstrap.PolicyFile),
-		Copy:      filepath.Join(filepath.Dir(c.Data), trustpolicy.CopyName),
+		File:      file,
+		Copy:      copy,
 		Client:    client.Config{Nodes: c.Replica.Nodes, Now: Clock},
 		Outbound:  c.Replica.Outbound,
 		Log:       log,
@@ -97,6 +97,10 @@ func (s copySink) Apply(_ context.Context, b *follow.Batch) error {
 // addHealth completes the node's health report. Anybody may read it, so only the log has the follower's errors.
 func (r *replica) addHealth(h *wire.Health) {
 	h.Member, h.Replica = replicaName, &wire.ReplicaHealth{Forwards: r.forwards}
+	if r.policy.Expired() {
+		h.OK, h.Error = false, trustpolicy.ErrExpired.Error()
+		return
+	}
 	f := r.follower.Load()
 	if f == nil {
 		return

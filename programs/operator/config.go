@@ -51,6 +51,8 @@ type Config struct {
 
 	// Destination is not nil while the organisation moves to another ledger.
 	Destination *Destination `json:"-"`
+	// OwnNode is not nil if the first of the nodes runs in the same process.
+	OwnNode *trustpolicy.OwnNode `json:"-"`
 }
 
 // OrganisationConfig identifies the operator on the ledger.
@@ -140,8 +142,8 @@ func (c *Config) Check() error {
 		checkAdminEndpoint(c.Admin.Endpoint), c.Audit.check())
 }
 
-// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys. The trust policy and
-// the CA must be valid by the given clock.
+// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys. The CA must be
+// valid by the given clock. The trust policy may have expired, because that does not prevent a start.
 func (c *Config) CheckFiles(now func() time.Time) error {
 	if err := checkCA(c, now); err != nil {
 		return fmt.Errorf("ca: %w", err)
@@ -155,8 +157,10 @@ func (c *Config) CheckFiles(now func() time.Time) error {
 	if err := c.checkDatabase(); err != nil {
 		return err
 	}
-	return errors.Join(c.Settings.CheckFiles(),
-		trustpolicy.Check(c.Path(c.Ledger.Policy), c.StatePath(trustpolicy.CopyName), c.Ledger.Nodes, true, now))
+	if _, err := openPolicy(c, nil, now, nil); err != nil {
+		return err
+	}
+	return c.Settings.CheckFiles()
 }
 
 func checkAdminEndpoint(e component.Endpoint) error {

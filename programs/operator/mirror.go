@@ -77,6 +77,9 @@ func Clone(ctx context.Context, cfg *Config, from *admin.Client) (size uint64, _
 	if err != nil {
 		return 0, err
 	}
+	if err := policy.CheckExpiry(ctx); err != nil {
+		return 0, err
+	}
 	err = from.Download(ctx, MirrorExportPath, func(archive io.Reader) error {
 		size, err = mirror.Import(ctx, mirrorConfig(cfg, org.ID, policy.Client(), new(atomic.Uint64), log), archive)
 		return err

@@ -63,6 +63,9 @@ func Register(ctx context.Context, cfg *Config, admins Admins, now func() time.T
 	if err != nil {
 		return err
 	}
+	if err := policy.CheckExpiry(ctx); err != nil {
+		return err
+	}
 	return RegisterAt(ctx, policy.Client(), cfg, admins, now)
 }
 
@@ -165,6 +168,9 @@ func (r *registrar) checkAdmins(ctx context.Context) error {
 func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins Admins) error {
 	policy, err := openPolicy(cfg, nil, time.Now, nil)
 	if err != nil {
+		return err
+	}
+	if err := policy.CheckExpiry(ctx); err != nil {
 		return err
 	}
 	r, err := registrarAt(ctx, policy.Client(), cfg.Organisation.Name, admins, time.Now)

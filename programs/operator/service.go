@@ -216,6 +216,7 @@ func openPolicy(cfg *Config, via *http.Client, now func() time.Time, log *slog.L
 		Copy:      cfg.StatePath(trustpolicy.CopyName),
 		Client:    ledgerConfig(cfg.Ledger.Nodes, via, now),
 		Outbound:  cfg.Outbound,
+		Own:       cfg.OwnNode,
 		Log:       log,
 		Classical: true, // Devices and apps get the proofs that the service fetches.
 	})

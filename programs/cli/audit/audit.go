@@ -113,13 +113,17 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	}
 	a.cfg.Reader = reader
 	keeper, err := cli.OpenPolicy(trustpolicy.Config{
-		File:      a.Policy,
-		Copy:      filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
-		Client:    client.Config{Nodes: a.Nodes, Reader: reader},
-		Classical: true,
-		Log:       slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		File:       a.Policy,
+		Copy:       filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
+		Client:     client.Config{Nodes: a.Nodes, Reader: reader},
+		Classical:  true,
+		ReaderName: a.ReaderName(),
+		Log:        slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {
+		return err
+	}
+	if err := keeper.CheckExpiry(ctx); err != nil {
 		return err
 	}
 	p := keeper.Policy()

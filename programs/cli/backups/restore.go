@@ -36,6 +36,8 @@ type restored struct {
 	*backup.Restored
 	Context   string `json:"context,omitempty"`    // the context that was saved or got the new admin file
 	AdminFile string `json:"admin_file,omitempty"` // only if no context has it
+	// PolicyExpired says that the context needs a new trust policy.
+	PolicyExpired bool `json:"policy_expired,omitempty"`
 
 	config     string
 	contextErr error
@@ -137,7 +139,8 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	if r.Context = name; r.AdminFile != "" && os.Remove(r.AdminFile) == nil {
 		r.AdminFile = ""
 	}
-	return nil
+	r.PolicyExpired, err = cli.RenewExpiredContext(ctx, name, r.SoleMember)
+	return err
 }
 
 // updateContext returns the name of the installation's context, or "" if there is none. If fresh has a token, that
@@ -186,23 +189,22 @@ func sameKey(a, b string) bool {
 	return keyOf(a) != nil && bytes.Equal(keyOf(a), keyOf(b))
 }
 
-func (r *restored) saveContext(ctx context.Context) (name string, err error) {
+func (r *restored) saveContext(ctx context.Context) (name string, _ error) {
 	cfg := r.Config
-	policy := cfg.Path(installation.PolicyFile)
-	if s := cfg.Service; s != nil {
-		policy, err = trustpolicy.InEffect(s.Path(s.Ledger.Policy), s.StatePath(trustpolicy.CopyName), member.Clock())
-	}
-	if err == nil {
-		name, _, err = cli.SaveContext(ctx, cli.FolderContext{
-			Name:    cfg.Node.Member,
-			Nodes:   []string{cfg.NodeURL},
-			Policy:  policy,
-			Service: r.AdminFile,
-			KeyDir:  cfg.Path(installation.OfflineDir),
-		})
-	}
+	file, copy := cfg.PolicyFiles()
+	policy, err := trustpolicy.InEffect(file, copy, cfg.Now())
 	if err != nil {
-		return "", errors.Join(errors.New("no context was saved"), err)
+		return "", fmt.Errorf("no context was saved: %w", err)
+	}
+	name, _, err = cli.SaveContext(ctx, cli.FolderContext{
+		Name:    cfg.Node.Member,
+		Nodes:   []string{cfg.NodeURL},
+		Policy:  policy,
+		Service: r.AdminFile,
+		KeyDir:  cfg.Path(installation.OfflineDir),
+	})
+	if err != nil {
+		return "", fmt.Errorf("no context was saved: %w", err)
 	}
 	return name, nil
 }
@@ -222,11 +224,14 @@ func (r *restored) aboutFiles() (lines []string) {
 	if r.contextErr != nil {
 		lines = append(lines, "Warning: "+strings.ReplaceAll(r.contextErr.Error(), "\n", ": "))
 	}
+	if r.PolicyExpired {
+		lines = append(lines, "The trust policy of the context "+r.Context+" has expired. Once the daemon runs, the next command prints how to replace it.")
+	}
 	if r.Context != "" && r.nodeOnly {
 		lines = append(lines, "The context "+r.Context+" works with the node, but no backup has an admin file for the service. Once the daemon runs, get one:",
 			"  quorate serve admin recover NAME --config "+r.config+" --out admin.json",
 			"  export QUORATE_SERVICE=admin.json")
-	} else if r.Context != "" {
+	} else if r.Context != "" && !r.PolicyExpired {
 		lines = append(lines, "The context "+r.Context+" works with this installation.")
 	}
 	if r.AdminFile != "" {

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	cmpserver "github.com/quorate-pki/quorate/enroll/cmp"
@@ -139,16 +139,7 @@ func (e Enrolment) isAddress() bool {
 func format(line string, values ...string) string {
 	words := make([]any, len(values))
 	for i, value := range values {
-		words[i] = Quote(value)
+		words[i] = input.Quote(value)
 	}
 	return fmt.Sprintf(line, words...)
-}
-
-// Quote returns text as one word of a POSIX shell.
-func Quote(text string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,/:@+"
-	if text != "" && strings.Trim(text, plain) == "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

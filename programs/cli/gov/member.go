@@ -2,8 +2,12 @@ package gov
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newMember() *cobra.Command {
@@ -122,24 +127,90 @@ func newMemberList() *cobra.Command {
 The list is verified as of the time shown, starting from the trust policy. It does not say whether a node is online.
 The fingerprint is that of a trust policy that is issued now.
 
+If the trust policy has expired, the command shows what a node reports, marked as unverified. A member can therefore
+always read the fingerprint from its own node. If a valid policy does not accept the node's members, the command shows
+them in the same way, and fails.
+
 A candidate is an organisation that the members have admitted, and whose node is not ready yet. It does not count. The
 node reports it, unverified.`,
 		Example: "  quorate gov member list --node http://127.0.0.1:8440 --policy q/policy",
 	}
-	return cli.Query(cmd,
-		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (*governance.MemberSet, error) {
-			set, epoch, err := c.Members().Current(cmd.Context())
-			if err != nil {
-				return nil, err
+	var r cli.Remote
+	r.Flags(cmd)
+	return cli.Command(cmd, func(cmd *cobra.Command, _ []string) (*governance.MemberSet, error) {
+		shown, failure := verifiedMembers(cmd.Context(), &r)
+		code, _ := reason.CodeOf(failure)
+		switch code {
+		case reason.PolicyExpired:
+			return reportedMembers(cmd)
+		case reason.MemberSetUnknown, reason.MemberSetNotCurrent, reason.QuorumNotReached, reason.NoLogSignature:
+			if reported, err := reportedMembers(cmd); err == nil {
+				return reported, cli.AfterResult(failure)
 			}
-			shown := governance.DescribeMemberSet(set)
-			shown.AsOf = epoch.AsOf.UTC()
-			candidate, err := governance.NewestCandidate(cmd.Context(), c, time.Now())
-			if candidate != nil && candidate.Pending() {
-				shown.Candidate = candidate
-			}
-			return shown, err
-		}, printMembers)
+		}
+		return shown, failure
+	}, printMembers)
+}
+
+// verifiedMembers returns the current members, as the trust policy proves them.
+func verifiedMembers(ctx context.Context, r *cli.Remote) (*governance.MemberSet, error) {
+	c, err := r.Client()
+	if err != nil {
+		return nil, err
+	}
+	set, epoch, err := c.Members().Current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	shown := governance.DescribeMemberSet(set)
+	shown.AsOf = epoch.AsOf.UTC()
+	candidate, err := governance.NewestCandidate(ctx, c, time.Now())
+	if candidate != nil && candidate.Pending() {
+		shown.Candidate = candidate
+	}
+	return shown, err
+}
+
+// reportedMembers returns the members as one node reports them, and warns about each node that differs.
+//
+// It prefers a node on this machine. The context of a member that has joined starts with the founder's node, but a
+// member must confirm to others only what its own node says.
+func reportedMembers(cmd *cobra.Command) (*governance.MemberSet, error) {
+	keeper, err := cli.PolicyOf(cmd)
+	if err != nil {
+		return nil, err
+	}
+	reports, err := keeper.Reports(cmd.Context())
+	if err != nil {
+		return nil, err
+	}
+	configured, _ := cmd.Flags().GetStringSlice("node")
+	chosen := reports[0]
+	for _, r := range reports {
+		if slices.Contains(configured, r.URL) && isLoopback(r.URL) {
+			chosen = r
+		}
+	}
+	for _, r := range reports {
+		if r.Set.Fingerprint() != chosen.Set.Fingerprint() {
+			cli.PrintLine(cmd.ErrOrStderr(), "quorate: warning: %s reports other members, in member set %d",
+				client.RedactURL(r.URL), r.Set.Number)
+		}
+	}
+	if err := keeper.CheckExpiry(cmd.Context()); err != nil {
+		cli.PrintLine(cmd.ErrOrStderr(), "quorate: warning: %v", err)
+	}
+	shown := governance.DescribeMemberSet(chosen.Set)
+	shown.AsOf = chosen.AsOf.UTC()
+	shown.Unverified = true
+	shown.ReportedBy = client.RedactURL(chosen.URL)
+	return shown, nil
+}
+
+// isLoopback reports whether a node's URL names this machine.
+func isLoopback(node string) bool {
+	u, err := url.Parse(node)
+	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
 
 func printMembers(w io.Writer, s *governance.MemberSet) error {
@@ -160,7 +231,16 @@ func printMembers(w io.Writer, s *governance.MemberSet) error {
 	}
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, s.Summary())
-	_, err := fmt.Fprintf(w, "Verified as of %s.\n", s.AsOf.Format(time.RFC3339))
+	age := fmt.Sprintf("The checkpoint is %s old.", time.Since(s.AsOf).Round(time.Second))
+	if s.AsOf.IsZero() {
+		age = "These members have not cosigned the checkpoint."
+	}
+	if s.Unverified {
+		cli.PrintLine(w, "Reported by %s, unverified. %s", s.ReportedBy, age)
+		cli.PrintLine(w, "Confirm this only if that is your own node, it is a member, and the checkpoint is recent.")
+		return nil
+	}
+	_, err := fmt.Fprintf(w, "Verified as of %s. %s\n", s.AsOf.Format(time.RFC3339), age)
 	if s.Candidate != nil {
 		fmt.Fprintln(w)
 		cli.PrintLines(w, s.Candidate.Lines())

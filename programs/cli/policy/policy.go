@@ -264,12 +264,6 @@ The exit code is 0 if the policy is confirmed, and 1 if it is not.`,
 	})
 }
 
-func isExpiredPolicy(path string) bool {
-	_, err := input.ReadPolicy(path)
-	code, _ := reason.CodeOf(err)
-	return code == reason.PolicyExpired
-}
-
 func newPolicyFetch() *cobra.Command {
 	var channel string
 	var r cli.Remote
@@ -285,10 +279,11 @@ fingerprint, in person, by telephone or on their web sites, and pass each answer
 current fingerprint with quorate gov member list.
 
 The command checks that the fingerprints are equal, that the members belong to the set with that fingerprint, and that a
-quorum of the set has cosigned the log. It overwrites an existing file only if that is an expired policy.
+quorum of the set has cosigned the log. It overwrites only an expired policy, or one for the same channel that does not
+name later members.
 
 With --post-quantum, the same fingerprint gives a policy that accepts only proofs with ML-DSA cosignatures. The
-replacement of an expired post-quantum policy is always post-quantum.`,
+replacement of a post-quantum policy is always post-quantum.`,
 		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 --confirmed ca-c=8d3c...e2 --out policy",
 	}
 	r.ReaderFlag(cmd)
@@ -303,18 +298,24 @@ replacement of an expired post-quantum policy is always post-quantum.`,
 		if err != nil {
 			return nil, input.Usage(err)
 		}
-		if _, err := os.Lstat(out); !errors.Is(err, os.ErrNotExist) && !isExpiredPolicy(out) {
-			return nil, input.Usage(fmt.Errorf("%s exists; to update it, run quorate policy update", out))
+		old, _ := input.ParsePolicyFile(out) // nil if there is none
+		if _, err := os.Lstat(out); !errors.Is(err, os.ErrNotExist) && old == nil {
+			return nil, input.Usage(fmt.Errorf("%s exists and is not a trust policy; move it away", out))
 		}
-		expired, _ := input.ParsePolicyFile(out) // nil if there is none
 		reader, err := r.ReaderKey()
 		if err != nil {
 			return nil, err
 		}
 		cfg := client.Config{Nodes: r.Nodes, Channel: channel, Reader: reader}
-		now, base, err := trustpolicy.Fetch(cmd.Context(), cfg, fingerprint, by, postQuantum || expired.PostQuantum())
+		now, base, err := trustpolicy.Fetch(cmd.Context(), cfg, fingerprint, by, postQuantum || old.PostQuantum())
 		if err != nil {
 			return nil, err
+		}
+		// A daemon's renewed copy can expire before the configured file does, so a valid file is replaced too.
+		if old != nil && !old.ExpiredAt(time.Now().Unix()) {
+			if !old.Covers(base.Origin) || old.Set != nil && old.Set.Number > now.Set.Number {
+				return nil, input.Usage(fmt.Errorf("%s exists, and is a valid policy for another channel or later members; move it away", out))
+			}
 		}
 		return writePolicy(now, out, "", base, valid)
 	}, printPolicy)

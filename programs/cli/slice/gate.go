@@ -43,6 +43,7 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 		log:    d.Log,
 		Remote: cli.Remote{Cmd: cmd, Nodes: file.Nodes, Policy: file.Path(file.Policy)},
 	}
+	f.AwaitsPolicy = true
 	follower, err := f.open("gate", true)
 	if err != nil {
 		return errors.Join(err, d.Stop())

@@ -128,6 +128,9 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 	if err != nil {
 		return nil, err
 	}
+	if f.policy.Expired() {
+		return follower, nil // The gate is not ready until somebody replaces the policy.
+	}
 	if follower.View().Fresh(time.Now()) == nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, catchUp)

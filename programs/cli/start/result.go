@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/clientline"
 	"github.com/quorate-pki/quorate/programs/installation"
@@ -143,7 +144,7 @@ func (r *result) flags(service bool) string {
 }
 
 // quote returns text as one word of a POSIX shell.
-func quote(text string) string { return clientline.Quote(text) }
+func quote(text string) string { return input.Quote(text) }
 
 func show(w io.Writer, r *result) error {
 	if r.StepCA != nil {

@@ -156,6 +156,13 @@ func (r *restore) startNewLog(ctx context.Context) (previous string, _ error) {
 			}
 		}
 	}
+	set, err := r.survey.Members()
+	if err != nil {
+		return "", err
+	}
+	r.result.SoleMember = &trustpolicy.NodeData{
+		Member: r.cfg.Node.Member, Set: set, Log: r.signed.Plan().Start.Log, AsOf: now,
+	}
 	return r.survey.Apply(r.signed, r.Now())
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
@@ -59,6 +60,8 @@ type Restored struct {
 	Modules []string `json:"modules,omitempty"`
 
 	Config *installation.Config `json:"-"`
+	// SoleMember is the restored node's data if its owner has confirmed that it is still the only member, or else nil.
+	SoleMember *trustpolicy.NodeData `json:"-"`
 }
 
 // A restore is a call of Restore in progress.

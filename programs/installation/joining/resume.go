@@ -164,7 +164,7 @@ func (r *resumption) open() error {
 // connect sets r.ledger and r.client.
 func (r *resumption) connect(saved folderRecord) error {
 	file := in(r.Dir, installation.PolicyFile)
-	policy, err := input.ReadPolicy(file)
+	policy, err := input.ParsePolicyFile(file) // Connect may have a renewed copy, and the client checks the expiry.
 	if err != nil {
 		return err
 	}

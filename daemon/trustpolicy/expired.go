@@ -1,0 +1,134 @@
+package trustpolicy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// reportTimeout is how long [Keeper.Reports] waits for the nodes.
+const reportTimeout = 3 * time.Second
+
+// ErrExpired is what /readyz says about an expired policy. Anybody may read it, so it has neither URLs nor paths.
+var ErrExpired = errors.New("the trust policy has expired; the log has the \"policy fetch\" command that replaces it")
+
+// A RepairError has the code reason.PolicyExpired, and its text ends with the command that replaces the policy.
+type RepairError struct{ error }
+
+// Unwrap returns the error that has the reason code.
+func (e RepairError) Unwrap() error { return e.error }
+
+// Expired reports whether the current policy has expired. The client then verifies nothing.
+func (k *Keeper) Expired() bool { return k.Policy().ExpiredAt(k.now().Unix()) }
+
+// A Report is what one node says about the members. It is unverified.
+type Report struct {
+	URL string
+	*client.ReportedMembers
+}
+
+// Reports asks each node in use for the members, which needs no valid policy. It returns the answers in the order of
+// the nodes, or the first node's error if there are none.
+func (k *Keeper) Reports(ctx context.Context) ([]Report, error) {
+	k.client.Nodes().Check(ctx)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	nodes := k.client.Each()
+	reports := make([]Report, len(nodes))
+	errs := make([]error, len(nodes))
+	var asking sync.WaitGroup
+	for i, node := range nodes {
+		reports[i].URL = node.Nodes().URLs()[0]
+		asking.Go(func() { reports[i].ReportedMembers, errs[i] = node.Members().Reported(ctx) })
+	}
+	asking.Wait()
+	reports = slices.DeleteFunc(reports, func(r Report) bool { return r.ReportedMembers == nil })
+	if len(reports) == 0 {
+		return nil, errs[0]
+	}
+	return reports, nil
+}
+
+// CheckExpiry returns a [RepairError] if the policy has expired. In that case it asks the nodes, because the command
+// needs a node that still runs, and the number of members may have changed. It takes no name or fingerprint from them.
+func (k *Keeper) CheckExpiry(ctx context.Context) error {
+	if !k.Expired() {
+		return nil
+	}
+	p := k.Policy()
+	reports, _ := k.Reports(ctx) // Without an answer, the command follows the policy and the configuration.
+	const confirmation = " --confirmed MEMBER=FINGERPRINT"
+	var whom, confirmations string
+	switch {
+	case countMembers(p, reports) > 1:
+		whom, confirmations = "ask two members", confirmation+confirmation
+	case len(p.Witnesses) > 1:
+		whom, confirmations = "check with the former members that only one is left, ask it", confirmation
+	default:
+		whom, confirmations = "ask the only member", confirmation
+	}
+	if len(reports) == 0 {
+		whom = "no node answers yet; if the members are unchanged, " + whom
+	}
+	file, err := filepath.Abs(k.cfg.File)
+	if err != nil {
+		return err
+	}
+	flags := fmt.Sprintf("--node %s --channel %s", input.Quote(k.repairNodes(reports)), input.Quote(channelOf(p)))
+	if k.cfg.ReaderName != "" {
+		flags += " --reader " + input.Quote(k.cfg.ReaderName)
+	}
+	return RepairError{reason.New(reason.PolicyExpired,
+		"the trust policy expired on %s; %s for the fingerprint that quorate gov member list prints at their own node, and run: quorate policy fetch %s%s --out %s",
+		expiryOf(p), whom, flags, confirmations, input.Quote(file))}
+}
+
+// countMembers returns the size of the largest reported successor of the set of p. It checks the signatures, so
+// that one dishonest node cannot lower the number of confirmations that a person is told to get.
+func countMembers(p *tlog.Policy, reports []Report) int {
+	count := 0
+	for _, r := range reports {
+		if p.Set == nil || r.Set.Number <= p.Set.Number {
+			continue
+		}
+		if _, refusal := ledger.Walk(p.Set.Hash, r.Links, profile.VerifySPKI); refusal == nil {
+			count = max(count, len(r.Set.Members))
+		}
+	}
+	if count == 0 {
+		return len(p.Witnesses)
+	}
+	return count
+}
+
+// repairNodes returns the value of --node for a repair. After a year the configured nodes may be gone, so it adds the
+// announced ones that have answered. Those have passed Config.Outbound.
+func (k *Keeper) repairNodes(reports []Report) string {
+	configured := k.client.Nodes().URLs()[:len(k.cfg.Client.Nodes)]
+	urls := slices.Clone(configured)
+	if k.cfg.Own != nil {
+		urls[0] = k.cfg.Own.URL
+	}
+	for _, r := range reports {
+		known := slices.Contains(configured, r.URL) || slices.Contains(urls, r.URL)
+		if !known && !strings.ContainsAny(r.URL, `,"`) { // The flag would read such a URL as several.
+			urls = append(urls, r.URL)
+		}
+	}
+	for i, url := range urls {
+		urls[i] = client.RedactURL(url)
+	}
+	return strings.Join(urls, ",")
+}
