@@ -164,7 +164,7 @@ func (b *distanceBench) startMember(name string, l net.Listener, peers map[strin
 	if err != nil {
 		return nil, err
 	}
-	cfg.Peers, cfg.Now, cfg.Log = l, member.Clock, bootstrap.QuietLog()
+	cfg.Peers, cfg.Now, cfg.Log = l, time.Now, bootstrap.QuietLog()
 	return member.Start(b.ctx, cfg)
 }
 

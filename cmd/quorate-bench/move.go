@@ -18,7 +18,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
-	"github.com/quorate-pki/quorate/programs/member"
 )
 
 func newBenchMove() *cobra.Command {
@@ -104,7 +103,7 @@ func moveStep(ctx context.Context, old record.Reader, dir string, nodes []string
 		Dir:      filepath.Join(dir, "moved"),
 		Left:     func(what, why string) { left = append(left, fmt.Errorf("%s stayed behind: %s", what, why)) },
 		Progress: func(int, int) {},
-		Now:      member.Clock,
+		Now:      time.Now,
 		Successor: func(ledger.Hash) (ledger.Signer, []byte, error) { // The vendor has one line key.
 			return input.ReadSigner(there.path("consortium", "orgs", "acme-cells", "line.key"))
 		},

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -18,9 +19,10 @@ import (
 func TestClockAheadOnce(t *testing.T) {
 	testtier.Soak(t)
 	wrong := filepath.Join(t.TempDir(), "wrong")
-	testkit.Check(t, harness.Build("quorate", wrong, "wrongclock"))
-	for _, ahead := range []string{"24h", "4800h", "87600h"} {
-		t.Run(ahead, func(t *testing.T) {
+	testkit.Check(t, harness.BuildWithClock("quorate", wrong))
+	const day = 24 * time.Hour
+	for _, ahead := range []time.Duration{day, 200 * day, 3650 * day} {
+		t.Run(ahead.String(), func(t *testing.T) {
 			s, reset := newInstallation(t, "--operator"), guide(t, "Back up and restore")[2]
 			running := s.serveInstallation()
 			s.run(`issue kept; issue gone; acme gone revoke --keep`)
@@ -39,7 +41,7 @@ func TestClockAheadOnce(t *testing.T) {
 				_ = cmd.Process.Signal(os.Interrupt) // It ends by itself if its trust policy seems to have expired.
 				_ = cmd.Wait()
 			}
-			runUntil("env QUORATE_CLOCK="+ahead+" "+wrong, `cat daemon.log`, `(?m)^ready|policy-expired`)
+			runUntil("env "+harness.NewClock(t, ahead).Env()+" "+wrong, `cat daemon.log`, `(?m)^ready|policy-expired`)
 			runUntil("quorate", `cat daemon.log`, `clock that was ahead.*run quorate node reset-clock`)
 			s.fails(`quorate node reset-clock $CONFIG --signer safe/admin.key`, `not the governance key`)
 			s.run(reset, `Kept all \d+ log entries`, `dates up to 20\d\d-.* will look fresh`)

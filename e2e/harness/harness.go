@@ -52,16 +52,24 @@ func Main(m *testing.M, programs ...string) int {
 // Build compiles cmd/PROGRAM into the file out, with the given build tags. The program has the race detector if the
 // test has it.
 func Build(program, out string, tags ...string) error {
+	return build(program, out, "-tags="+strings.Join(tags, ","))
+}
+
+// raceFlag returns the flag that gives a program the race detector if the test has it.
+func raceFlag() string {
 	info, ok := debug.ReadBuildInfo()
 	race := ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+	return fmt.Sprint("-race=", race)
+}
+
+// build compiles a program with further flags for the go command.
+func build(program, out string, flags ...string) error {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
 	// Linking takes seconds. Unlike "go build", "go run" caches the linked program, so let it copy that instead of
 	// running it.
-	args := []string{
-		"run", "-exec=cp", "-ldflags=-s -w", "-tags=" + strings.Join(tags, ","), fmt.Sprint("-race=", race),
-	}
+	args := append([]string{"run", "-exec=cp", "-ldflags=-s -w", raceFlag()}, flags...)
 	if output, err := exec.Command("go", append(args, module+"cmd/"+program, out)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("building %s: %w\n%s", program, err, output)
 	}

@@ -315,10 +315,14 @@ func scriptPorts(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// build TAG FILE builds quorate with a build tag.
+// build TAG FILE builds quorate with a build tag. The word "clock" in its place gives quorate a [harness.Clock].
 func scriptBuild(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: build TAG FILE")
+	}
+	if args[0] == "clock" {
+		ts.Check(harness.BuildWithClock("quorate", ts.MkAbs(args[1])))
+		return
 	}
 	ts.Check(harness.Build("quorate", ts.MkAbs(args[1]), args[0]))
 }

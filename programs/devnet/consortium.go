@@ -53,7 +53,7 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Consortium{Dir: dir, GenesisBlock: first.GenesisBlock, Set: first.Set, Now: member.Clock, log: log,
+	c := &Consortium{Dir: dir, GenesisBlock: first.GenesisBlock, Set: first.Set, Now: time.Now, log: log,
 		listen: map[string]net.Listener{}, addresses: map[string]string{}}
 	policy := filepath.Join(dir, bootstrap.PolicyName)
 	// Clients can follow later member sets from the initial policy.

@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -54,7 +53,7 @@ func (c *CA) Open(service bool) (err error) {
 	if err != nil || c.Chain == nil {
 		return err
 	}
-	return authority.CheckChain(c.Chain, c.CASigner.Public(), member.Clock())
+	return authority.CheckChain(c.Chain, c.CASigner.Public(), time.Now())
 }
 
 // NeedsLegacyRSA reports whether the existing CA has an RSA key of fewer than 3072 bits, which is the default of Vault
@@ -86,7 +85,7 @@ func (c *CA) writeCA(cfg *operator.Config) (err error) {
 		chain, key, err = c.generate(cfg)
 	}
 	if err == nil {
-		err = operator.CheckIssuer(cfg, chain, key, member.Clock)
+		err = operator.CheckIssuer(cfg, chain, key, time.Now)
 	}
 	if err != nil {
 		return input.Usage(err)
@@ -108,7 +107,7 @@ func (c *CA) generate(cfg *operator.Config) ([]*x509.Certificate, crypto.Signer,
 			Key:          key,
 			CommonName:   cfg.CA.Organisation + " " + kind,
 			Organization: cfg.CA.Organisation,
-			Now:          member.Clock(),
+			Now:          time.Now(),
 			Validity:     validity,
 			BaseURL:      cfg.HTTP.URL,
 		}
@@ -121,7 +120,7 @@ func (c *CA) generate(cfg *operator.Config) ([]*x509.Certificate, crypto.Signer,
 	if err != nil {
 		return nil, nil, err
 	}
-	list, err := authority.Root{Certificate: root, Key: rootKey}.SignCRL(nil, nil, 0, member.Clock(),
+	list, err := authority.Root{Certificate: root, Key: rootKey}.SignCRL(nil, nil, 0, time.Now(),
 		authority.RootCRLValidity)
 	if err != nil {
 		return nil, nil, err

@@ -151,7 +151,7 @@ type Config struct {
 	Node *member.Config
 	// NodeURL is the result of [File.NodeURL].
 	NodeURL string
-	// Now is the clock of the node, the service and [Config.CheckFiles]. The default is [member.Clock].
+	// Now is the clock of the node, the service and [Config.CheckFiles]. The default is [time.Now].
 	Now func() time.Time
 
 	nodeErr  error  // why ReadToRun has left Node nil
@@ -197,7 +197,7 @@ func readConfig(path string, readNode func(string) (*member.Config, error)) (*Co
 	if err != nil {
 		return nil, err
 	}
-	c := &Config{Settings: f.Settings, NodeURL: f.NodeURL(), Now: member.Clock}
+	c := &Config{Settings: f.Settings, NodeURL: f.NodeURL(), Now: time.Now}
 	if f.HasService() && !f.Unregistered() || f.Node == nil {
 		if c.Service, err = f.service(); err != nil {
 			return nil, input.Usage(fmt.Errorf("%s: %w", path, err))

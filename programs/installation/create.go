@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
@@ -178,7 +179,7 @@ func validName(name string) bool {
 
 // createNode writes the organisation's keys, the genesis block, the trust policy and the node's data. It sets c.File.
 func (c *Created) createNode(dir string) error {
-	keys, now := in(dir, NodeKeysDir), member.Clock()
+	keys, now := in(dir, NodeKeysDir), time.Now()
 	block, err := bootstrap.SoleGenesis(bootstrap.Sole{
 		Name:         c.Organisation,
 		DNS:          c.DNS,
@@ -264,7 +265,7 @@ func (c *Created) createService(ctx context.Context, stage *Staging) (err error)
 	service := &c.File.Config
 	service.Ledger.Nodes = []string{node.URL}
 	defer func() { service.Ledger.Nodes = nil }()
-	if err := operator.Register(ctx, service, operator.Admins{Keys: []ledger.Signer{admin}}, member.Clock); err != nil {
+	if err := operator.Register(ctx, service, operator.Admins{Keys: []ledger.Signer{admin}}, time.Now); err != nil {
 		return err
 	}
 	return c.addClients(ctx, service)
@@ -297,6 +298,6 @@ func (c *Created) addClients(ctx context.Context, service *operator.Config) (err
 		Label:  "the first credential, from quorate init",
 		Policy: enroll.Rules(enroll.Allow, c.FirstName),
 		Uses:   2,
-	}, member.Clock)
+	}, time.Now)
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -29,7 +31,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/backup"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -41,9 +42,16 @@ func TestFreeze(t *testing.T) {
 	if !*freeze {
 		t.Skip("only -freeze replaces the frozen installation")
 	}
-	t.Setenv("QUORATE_CLOCK", time.Until(time.Unix(frozenAt, 0)).String())
-	if member.Clock().Unix() > frozenAt+60 {
-		t.Fatal("the installation must be created in the past; add -tags wrongclock")
+	if os.Getenv(harness.ClockVariable) == "" {
+		// The installation must be created in the past, so the test runs itself again with a clock that is set back.
+		again := exec.Command("go", "test")
+		again.Args = append(again.Args, testkit.Must(harness.ClockFlags(t.TempDir()))...)
+		again.Args = append(again.Args, "-run=^TestFreeze$", ".", "-freeze")
+		again.Env = append(os.Environ(), harness.NewClock(t, time.Until(time.Unix(frozenAt, 0))).Env())
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
 	}
 	cfg := corp(t)
 	cfg.Host, cfg.Operator, cfg.Vendor = "ca.corp.example", true, true
@@ -55,7 +63,7 @@ func TestFreeze(t *testing.T) {
 	created.File.Components[signin.Name] = testkit.Must(json.Marshal(login))
 	testkit.Check(t, created.File.Write(config))
 	firstConfig := testkit.Must(os.ReadFile(config))
-	s := startSite(t, created.Dir, member.Clock, &clients{
+	s := startSite(t, created.Dir, time.Now, &clients{
 		Root:   testkit.Must(input.ReadCertificate(filepath.Join(created.Dir, installation.RootName))),
 		Policy: testkit.Must(os.ReadFile(filepath.Join(created.Dir, installation.PolicyFile))),
 	})

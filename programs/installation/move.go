@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
@@ -53,7 +54,7 @@ func ReadTarget(dir string) (*Target, error) {
 
 // Destination returns what the service in a folder needs to know of the target.
 func (t *Target) Destination(dir string) (*operator.Destination, error) {
-	c, err := operator.LedgerClient(t.Nodes, in(dir, MovingDir+"/"+PolicyFile), nil, member.Clock)
+	c, err := operator.LedgerClient(t.Nodes, in(dir, MovingDir+"/"+PolicyFile), nil, time.Now)
 	return &operator.Destination{Ledger: c, Organisation: t.Organisation, Archive: in(dir, ArchiveDir)}, err
 }
 

@@ -8,10 +8,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
@@ -76,7 +76,7 @@ func (s *Staging) AddService(ctx context.Context, f *File, n NewService) (err er
 	if err := errors.Join(serviceKeyErr, adminKeyErr, secrets.CreateFile(f.Path(SecretKeyFile))); err != nil {
 		return err
 	}
-	admin, err := operator.AddFirstAdmin(ctx, &f.Config, member.Clock)
+	admin, err := operator.AddFirstAdmin(ctx, &f.Config, time.Now)
 	if err == nil && f.Node == nil {
 		err = os.RemoveAll(f.Path(NodeDir))
 	}

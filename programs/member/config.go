@@ -337,7 +337,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	}
 	cert, err := c.readResponder()
 	if err == nil && cert == nil {
-		_, err = c.certificate(Clock(), c.keys.Responder)
+		_, err = c.certificate(time.Now(), c.keys.Responder)
 	}
 	if errors.Is(err, syscall.ENOSPC) {
 		return cfg, err // A full disk is not a usage error, because a later start may succeed.
@@ -363,7 +363,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		Addresses:    c.Peers,
 		Fixed:        c.FixedPeers,
 		url:          c.clientURL(),
-		Now:          Clock,
+		Now:          time.Now,
 		Settings:     c.Settings,
 		Log:          c.Logger(os.Stderr),
 	}

@@ -61,7 +61,7 @@ func (c *Config) openPolicy(log *slog.Logger) (*trustpolicy.Keeper, error) {
 	return trustpolicy.Open(trustpolicy.Config{
 		File:      file,
 		Copy:      copy,
-		Client:    client.Config{Nodes: c.Replica.Nodes, Now: Clock},
+		Client:    client.Config{Nodes: c.Replica.Nodes, Now: time.Now},
 		Outbound:  c.Replica.Outbound,
 		Log:       log,
 		Classical: true,

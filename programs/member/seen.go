@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/durable"
@@ -121,7 +122,7 @@ func (c *Config) SeenByPeers(
 	if !c.KeysOpened() {
 		return node.Sighting{}, nil
 	}
-	cfg := MemberConfig{Name: c.Member, Keys: c.keys, Addresses: c.Peers, Fixed: c.FixedPeers, Now: Clock,
+	cfg := MemberConfig{Name: c.Member, Keys: c.keys, Addresses: c.Peers, Fixed: c.FixedPeers, Now: time.Now,
 		Log: slog.New(slog.DiscardHandler)}
 	nc, err := cfg.nodeConfig(&Channel{ID: c.ChannelID, Set: known})
 	if err != nil {

@@ -37,7 +37,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
@@ -73,7 +72,7 @@ func startLedger(t *testing.T, name, more string) *devnettest.Net {
 	return devnettest.StartFrom(t, fmt.Sprintf(`{"consortium": %q, "channel": "main",
 		"standard_contracts": true, "organisations": [{"name": %q, "legal_name": "Acme",
 		"roles": ["member", "vendor", "operator"], "admins": 1, "admins_needed": 1, "profiles": ["small-cell"],
-		"serial_prefixes": ["ACME-"], "line_keys": 1, %s}]}`, name, mover, more), member.Clock)
+		"serial_prefixes": ["ACME-"], "line_keys": 1, %s}]}`, name, mover, more), time.Now)
 }
 
 // newMoveRig starts both ledgers and the service. An empty database stands for SQLite.

@@ -3,12 +3,12 @@ package backups
 
 import (
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/installation/backup"
-	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // NewBackup returns the command "backup".
@@ -27,7 +27,7 @@ PostgreSQL, keys in a hardware module, and files outside the directory of --conf
 	}
 	config := cmd.Flags().String("config", "", "the configuration file")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (*backup.Written, error) {
-		return backup.Write(cmd.Context(), *config, args[0], member.Clock())
+		return backup.Write(cmd.Context(), *config, args[0], time.Now())
 	}, showBackup)
 }
 

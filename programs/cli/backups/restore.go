@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +25,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/backup"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -46,7 +46,7 @@ type restored struct {
 
 // NewRestore returns the command "restore".
 func NewRestore() *cobra.Command {
-	cfg := backup.RestoreConfig{Now: member.Clock}
+	cfg := backup.RestoreConfig{Now: time.Now}
 	var signer string
 	var sole bool
 	cmd := &cobra.Command{
@@ -119,7 +119,7 @@ func (r *restored) restoreContext(ctx context.Context) error {
 			return errors.New("no admin has a token, because admin.key was not used; run quorate serve admin recover")
 		}
 		var err error
-		if file, err = operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, member.Clock); err != nil {
+		if file, err = operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, time.Now); err != nil {
 			return fmt.Errorf("%w; run quorate serve admin recover", err)
 		}
 		r.AdminFile = cfg.Path("admin.json")

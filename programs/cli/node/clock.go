@@ -9,7 +9,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
-	"github.com/quorate-pki/quorate/programs/member"
 )
 
 func newResetClock(service ServiceCheck) *cobra.Command {
@@ -39,11 +38,11 @@ docs/guides/start.md.`,
 				return nil, err
 			}
 			err = cli.Confirm(cmd, "The ledger's time will go back to %s. Go on only if that is the right time.",
-				member.Clock().UTC().Format(time.RFC3339))
+				time.Now().UTC().Format(time.RFC3339))
 			if err != nil {
 				return nil, err
 			}
-			return recovery.ResetClock(cmd.Context(), c, key, member.Clock())
+			return recovery.ResetClock(cmd.Context(), c, key, time.Now())
 		}, showClockReset)
 }
 

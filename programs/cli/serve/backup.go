@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,7 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/installation"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -35,7 +35,7 @@ Other users of the machine can see a command line, so prefer a password file: ad
 		if err != nil {
 			return nil, err
 		}
-		moved, err := operator.MoveDatabase(cmd.Context(), cfg, config, to, member.Clock)
+		moved, err := operator.MoveDatabase(cmd.Context(), cfg, config, to, time.Now)
 		old := cfg.SQLite() + operator.MovedSuffix
 		return cli.Summarise(map[string]any{"tables": moved.Tables, "rows": moved.Rows, "old_database": old},
 			"Moved %d rows in %d tables to PostgreSQL, and changed %s.", moved.Rows, moved.Tables, config).

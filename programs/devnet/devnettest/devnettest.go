@@ -39,7 +39,7 @@ type Net struct {
 // Start runs a new consortium until the test ends. One member is enough for most tests, and much faster than four.
 func Start(t testing.TB, members int) *Net {
 	t.Helper()
-	return StartWithClock(t, members, member.Clock)
+	return StartWithClock(t, members, time.Now)
 }
 
 // StartWithClock is like Start, with a clock for the members and the client. The clock must start at the real time.

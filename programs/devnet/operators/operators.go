@@ -25,7 +25,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
@@ -135,7 +134,7 @@ func (l *launcher) keyFile(org, name string) string { return filepath.Join(l.dir
 func (l *launcher) operators(ctx context.Context) ([]client.Organisation, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	c, err := operator.LedgerClient(l.nodes, l.policy, nil, member.Clock)
+	c, err := operator.LedgerClient(l.nodes, l.policy, nil, time.Now)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -166,7 +165,7 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 	}
 	s, err := operator.Start(ctx, cfg, daemon.Options{
 		Log:    l.log.With("operator", org.Name),
-		Now:    member.Clock,
+		Now:    time.Now,
 		Listen: reserved.listen,
 	})
 	if err != nil {
@@ -256,7 +255,7 @@ func (l *launcher) register(ctx context.Context, org client.Organisation, cfg *o
 	if err != nil {
 		return err
 	}
-	return operator.Register(ctx, cfg, operator.Admins{Keys: keys}, member.Clock)
+	return operator.Register(ctx, cfg, operator.Admins{Keys: keys}, time.Now)
 }
 
 // ports holds the listeners of a new service, by address, so that nobody takes a port before the service starts.

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -182,7 +183,7 @@ func (c *creation) fetchPolicy() error {
 	if err != nil {
 		return err
 	}
-	c.Ledger.Policy = now.Policy(member.Clock().Add(ledger.PolicyLifetime).Unix())
+	c.Ledger.Policy = now.Policy(time.Now().Add(ledger.PolicyLifetime).Unix())
 	if c.client, err = client.New(c.Ledger); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -99,7 +100,7 @@ func withOrigin(ctx context.Context, cfg *installation.Config, log io.Writer, wo
 		if err != nil {
 			return err
 		}
-		if o.inventory, err = moving.Survey(ctx, o.client, o.org.ID, member.Clock()); err != nil {
+		if o.inventory, err = moving.Survey(ctx, o.client, o.org.ID, time.Now()); err != nil {
 			return err
 		}
 		i := o.inventory
@@ -122,7 +123,7 @@ func readOrigin(ctx context.Context, cfg *installation.Config) (o *origin, err e
 	o = &origin{cfg: cfg}
 	first := cfg.Node.Set
 	o.client, err = client.New(client.Config{
-		Nodes: []string{cfg.NodeURL}, Channel: first.Channel, Policy: first.PolicyUntil(0, 0), Now: member.Clock,
+		Nodes: []string{cfg.NodeURL}, Channel: first.Channel, Policy: first.PolicyUntil(0, 0), Now: time.Now,
 	})
 	if err != nil {
 		return nil, err

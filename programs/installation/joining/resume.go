@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
@@ -20,7 +21,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -200,7 +200,7 @@ func (r *resumption) findStage() error {
 	if err != nil {
 		return err
 	}
-	if admission != nil && admission.StateAt(ledger.MillisOf(member.Clock())) == record.AdmissionPending &&
+	if admission != nil && admission.StateAt(ledger.MillisOf(time.Now())) == record.AdmissionPending &&
 		r.isIn(admission.Document) {
 		r.Stage = Candidate
 		r.Proposal, err = r.client.Governance().Proposal(r.ctx, admission.ID.Proposal)

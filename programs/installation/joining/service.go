@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/installation"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -91,7 +91,7 @@ func (s *Status) RegisterService(
 	if err != nil {
 		return false, err
 	}
-	if err := operator.RegisterAt(ctx, s.client, &f.Config, signers, member.Clock); err != nil {
+	if err := operator.RegisterAt(ctx, s.client, &f.Config, signers, time.Now); err != nil {
 		return false, err
 	}
 	return true, f.Write(path)

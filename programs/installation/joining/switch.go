@@ -273,7 +273,7 @@ func (m *move) copyFrom(cfg *installation.Config, service *operator.Service, nod
 	devices := moving.Config{
 		Old: node.Node, New: to.Ledger, From: o.org.ID, To: to.Organisation, Admins: m.admins, Keys: signersOf(m.Keys),
 		Successor: m.successor, Dir: in(m.Dir, installation.ReceiptsDir), Left: to.Left, Progress: m.Progress,
-		Now: member.Clock,
+		Now: time.Now,
 	}
 	step := func(f func(context.Context, moving.Config) error) func(context.Context) error {
 		return func(ctx context.Context) error { return f(ctx, devices) }

@@ -22,7 +22,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -47,7 +46,7 @@ type side struct {
 }
 
 func startSide(t *testing.T, quota uint64) *side {
-	n := devnettest.StartFrom(t, fmt.Sprintf(genesis, quota), member.Clock)
+	n := devnettest.StartFrom(t, fmt.Sprintf(genesis, quota), time.Now)
 	org := testkit.Must(n.Client.Registry().Organisation(t.Context(), "acme"))
 	return &side{n, t, org.ID, n.AdminKeys(t, "acme"), n.Signer(t, "acme", "service.key")}
 }
