@@ -59,6 +59,7 @@ type Daemon struct {
 	proxies     proxies
 	certificate *certificate // nil without Settings.TLS
 	traffic     trafficMetrics
+	reminders   *reminders
 	readiness   readiness
 	failed      chan error
 
@@ -93,6 +94,7 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	d.work, d.endWork = context.WithCancel(context.WithValue(context.Background(), daemonKey{}, d))
 	d.readiness.stopping = d.stopping
 	d.setMetrics(opts.Within)
+	d.setReminders(opts.Within)
 	err := d.watchCertificate()
 	if err == nil && opts.Within == nil {
 		err = d.openMonitor(opts.Ready)

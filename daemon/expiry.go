@@ -18,6 +18,40 @@ type Expiry struct {
 	At   time.Time `json:"at"`
 	// Automatic is set if the daemon renews the thing by itself, so that only a failed renewal needs a person.
 	Automatic bool `json:"automatic,omitempty"`
+	// ShortLived is set if the thing was made for so short a time that the full [Notice] would cover most of it.
+	ShortLived bool `json:"-"`
+	// Effect, if it is not empty, says what the coming expiry already does. Anybody may read it.
+	Effect string `json:"-"`
+	// Repair, if it is not empty, ends with the command that renews the thing. Only the log shows it.
+	Repair string `json:"-"`
+}
+
+const day = 24 * time.Hour
+
+// Notice is how long before an expiry that needs a person the warnings start.
+const Notice = 30 * day
+
+// Due reports whether a person should act. For something that renews itself, that is so once the renewal is overdue.
+// The alert QuorateRenewalFailed uses the same periods.
+func (e Expiry) Due(now time.Time) bool {
+	left := e.At.Sub(now)
+	switch {
+	case e.At.IsZero():
+		return false
+	case e.Effect != "":
+		return true
+	case e.ShortLived:
+		return left <= 7*day
+	case !e.Automatic, e.Kind == "trust_policy", e.Kind == "number_statement":
+		return left <= Notice
+	case e.Kind == "app_proof":
+		return left <= 10*day
+	case e.Kind == "ocsp_responder":
+		return left <= 2*day
+	case e.Kind == "foreign_crl":
+		return left <= 0
+	}
+	return left <= 6*time.Hour
 }
 
 func newExpiries() *listedGauge {
@@ -28,7 +62,11 @@ func newExpiries() *listedGauge {
 
 // Expires adds things to the metric quorate_expiry_timestamp_seconds. Each scrape calls list, which should return few
 // items. An item with the zero time is left out. Of several items with the same kind and name, the earliest counts.
+//
+// The daemon also calls list every few seconds, perhaps during a scrape. It warns about each item that is
+// [Expiry.Due], in its log and in /readyz.
 func (d *Daemon) Expires(list func(ctx context.Context) []Expiry) {
+	d.reminders.add(list)
 	d.expiries.add(func(ctx context.Context) (samples []sample) {
 		for _, item := range list(ctx) {
 			renewal := "manual"

@@ -34,13 +34,15 @@ var errCheckStuck = errors.New("the check does not finish")
 type Report struct {
 	Ready  bool              `json:"ready"`
 	Checks map[string]string `json:"checks"` // "ok", or what is wrong
-	// Warnings has the checks of [Daemon.Warning] that fail without making the daemon unready.
+	// Warnings has the checks of [Daemon.Warning] that fail without making the daemon unready. /readyz adds
+	// [Daemon.ExpiryWarnings].
 	Warnings map[string]string `json:"warnings,omitempty"`
 }
 
 // readiness holds the checks of a daemon. It serves /readyz, and is the collector of the metric quorate_ready.
 type readiness struct {
-	stopping context.Context
+	stopping       context.Context
+	expiryWarnings func() map[string]string
 
 	mu     sync.Mutex
 	checks []*check
@@ -193,6 +195,9 @@ func (r *readiness) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if !known {
 		problem.Write(w, reason.New(reason.NotFound, "there is no component or check %q", component))
 		return
+	}
+	if component == "" && report.Warnings != nil { // A daemon that stops has no warnings.
+		maps.Copy(report.Warnings, r.expiryWarnings())
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if !report.Ready {

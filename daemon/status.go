@@ -30,8 +30,9 @@ func (d *Daemon) Status() Status {
 	s := Status{Expiries: []Expiry{}, Quotas: []QuotaUse{}}
 	s.Report, _ = d.readiness.report("", resultLifetime)
 	for labels, at := range d.expiries.current() {
-		s.Expiries = append(s.Expiries,
-			Expiry{labels[0], labels[1], time.Unix(int64(at), 0).UTC(), labels[2] == "automatic"})
+		s.Expiries = append(s.Expiries, Expiry{
+			Kind: labels[0], Name: labels[1], At: time.Unix(int64(at), 0).UTC(), Automatic: labels[2] == "automatic",
+		})
 	}
 	for labels, ratio := range d.quotas.current() {
 		s.Quotas = append(s.Quotas, QuotaUse{labels[0], labels[1], ratio})

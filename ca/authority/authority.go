@@ -24,6 +24,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	casapi "github.com/smallstep/certificates/cas/apiv1"
@@ -114,6 +115,8 @@ type Authority struct {
 	builtins map[Template]*Program
 	notAfter time.Time // the earliest expiry in the chain
 	keyID    [32]byte  // of the issuing CA
+
+	shortened atomic.Pointer[time.Time] // when notAfter last limited a certificate
 }
 
 // New returns an Authority. If the chain or the key is unfit, the error has the code reason.CANotUsable. A
@@ -299,7 +302,16 @@ func (a *Authority) sign(cert *x509.Certificate, validity time.Duration, limit t
 	if err := ca.CheckIssued(res.Certificate, a.cfg.Chain, a.cfg.Now()); err != nil {
 		return nil, err
 	}
+	if cert.NotAfter.Equal(a.notAfter) {
+		a.shortened.Store(new(a.cfg.Now().Round(0)))
+	}
 	return res.Certificate, nil
+}
+
+// Shortens reports whether a has cut a certificate's validity short, because its own chain expires first.
+func (a *Authority) Shortens() bool {
+	at := a.shortened.Load()
+	return at != nil && !at.After(a.cfg.Now()) // A later time is from a clock that was ahead.
 }
 
 func earlier(a, b time.Time) time.Time {

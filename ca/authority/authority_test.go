@@ -217,6 +217,13 @@ func TestValidity(t *testing.T) {
 		if got := testkit.Must(a.Sign(req)).NotAfter; !got.Equal(c.want) {
 			t.Errorf("%+v: notAfter is %v", c, got)
 		}
+		if a.Shortens() != c.want.Equal(end) {
+			t.Errorf("%+v: Shortens is %t", c, a.Shortens())
+		}
+	}
+	clock = now
+	if a.Shortens() {
+		t.Error("the warning from a clock that was ahead has stayed")
 	}
 	clock = end
 	_, err := a.Sign(request(authority.Server, key))

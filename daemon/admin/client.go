@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"iter"
@@ -59,6 +60,25 @@ func ReadFile(path string) (File, error) {
 func (f File) Write(path string) error {
 	data, _ := json.MarshalIndent(f, "", "  ") // It has only strings.
 	return durable.WriteFile(path, append(data, '\n'), 0o600)
+}
+
+// SameService reports whether two admin files pin the same key.
+func (f File) SameService(other File) bool {
+	key := f.pinnedKey()
+	return key != nil && bytes.Equal(key, other.pinnedKey())
+}
+
+// pinnedKey returns the public key of the file's CA, or nil.
+func (f File) pinnedKey() []byte {
+	block, _ := pem.Decode([]byte(f.CA))
+	if block == nil {
+		return nil
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil
+	}
+	return cert.RawSubjectPublicKeyInfo
 }
 
 // Open returns a client for the service that an admin file describes.

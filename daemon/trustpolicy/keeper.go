@@ -46,7 +46,6 @@ const (
 	daemonWait   = 5 * time.Second  // for the other nodes, once one has answered
 	askTimeout   = 30 * time.Second
 	maxEvidence  = time.Hour // the maximum age of the checkpoint that renews a policy
-	notice       = 30 * day  // how long before the expiry a failed renewal becomes a warning
 	warnInterval = time.Hour // between two warnings with the same text
 )
 
@@ -317,7 +316,7 @@ func (k *Keeper) report(fileErr, askErr error) {
 	switch {
 	case p.ExpiredAt(now.Unix()):
 		level, message = slog.LevelError, "the trust policy has expired"
-	case askErr != nil && p.ExpiredAt(now.Add(notice).Unix()):
+	case askErr != nil && p.ExpiredAt(now.Add(daemon.Notice).Unix()):
 		message = "the trust policy expires soon and cannot be renewed"
 	case fileErr != nil:
 		message, askErr = "cannot read or write a trust policy file", nil

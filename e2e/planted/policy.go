@@ -14,4 +14,6 @@ var policyBugs = []bug{
 	{"node-counts-members", "one node cannot lower the number of confirmations", "daemon/trustpolicy/expired.go",
 		[]edit{{"refusal == nil {", "refusal == nil || count == 0 {"}},
 		"daemon/trustpolicy", "TestOneNodeCannotLowerTheConfirmations"},
+	{"warning-too-late", "an owner is warned 30 days before an expiry", "daemon/expiry.go",
+		[]edit{{"left <= Notice", "left <= 0"}}, "daemon", "TestReminders"},
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -50,6 +51,17 @@ func withRepair(cmd *cobra.Command, failure error) error {
 		return repair
 	}
 	return failure
+}
+
+// withAdminFile completes the command with which a service's refusal of a token ends. That command finds a context's
+// admin file by itself, but no other.
+func withAdminFile(cmd *cobra.Command, failure error) error {
+	code, _ := reason.CodeOf(failure)
+	file, _ := cmd.Flags().GetString("service")
+	if code != reason.AdminTokenRefused || file == "" || contextUseOf(cmd.Context()).service {
+		return failure
+	}
+	return fmt.Errorf("%w --out %s", failure, input.Quote(file))
 }
 
 // RenewExpiredContext renews a saved context's trust policy if that has expired and a node's data justifies it. It

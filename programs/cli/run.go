@@ -79,7 +79,9 @@ func execute(ctx context.Context, root *cobra.Command) error {
 	if cmd.Name() == "revoke" || cmd.Name() == "adopt" {
 		err = NotRevoked(err)
 	}
-	return use.explain(withRepair(cmd, err))
+	err = withRepair(cmd, err)
+	err = withAdminFile(cmd, err)
+	return use.explain(err)
 }
 
 // stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with
@@ -220,11 +222,12 @@ func Message(err error) string {
 	if owners := explainPermission(err); owners != "" {
 		return text + "\n  " + Printable(owners)
 	}
-	if _, ok := errors.AsType[trustpolicy.RepairError](err); ok {
+	code, coded := reason.CodeOf(err)
+	if _, ok := errors.AsType[trustpolicy.RepairError](err); ok || code == reason.AdminTokenRefused {
 		return text // The command stays last, where it is easy to copy.
 	}
-	if c, ok := reason.CodeOf(err); ok {
-		text += "\n  " + reason.Of(c).Sentence
+	if coded {
+		text += "\n  " + reason.Of(code).Sentence
 	}
 	return text + revocationNote(err)
 }

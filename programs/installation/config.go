@@ -202,6 +202,7 @@ func readConfig(path string, readNode func(string) (*member.Config, error)) (*Co
 		if c.Service, err = f.service(); err != nil {
 			return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
 		}
+		c.Service.File = f.Path(filepath.Base(path))
 	}
 	if f.Node != nil {
 		if c.Node, err = readNode(path); err != nil {

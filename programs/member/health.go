@@ -162,7 +162,9 @@ func (s *nodeStatus) logWaiting(ctx context.Context) {
 
 // readiness serves /readyz. It answers 200 if the node is healthy and 503 otherwise, with the report as the body.
 // /readyz/CHANNEL does the same, but only if the node runs that channel.
-func readiness(channel string, health func(context.Context) (wire.Health, error)) http.Handler {
+func readiness(
+	channel string, health func(context.Context) (wire.Health, error), warnings func() map[string]string,
+) http.Handler {
 	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if name, named := strings.CutPrefix(r.URL.Path, HealthPrefix+"/"); named && name != channel {
 			problem.Write(w, reason.New(reason.UnknownChannel, "%q", name))
@@ -179,6 +181,10 @@ func readiness(channel string, health func(context.Context) (wire.Health, error)
 		}
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		_ = e.Encode(h) // The client may have disconnected.
+		page := struct {
+			wire.Health
+			Warnings map[string]string `json:"warnings,omitempty"`
+		}{h, warnings()}
+		_ = e.Encode(page) // The client may have disconnected.
 	}))
 }

@@ -121,7 +121,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	}
 	m := &Member{Name: cfg.Name, cfg: cfg, channel: channel, status: newNodeStatus(cfg, channel),
 		capacity: api.NewCapacity(cfg.followers)}
-	options := daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: m.status.probes()}
+	options := daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: m.status.probes(m.warnings)}
 	options.Within = cfg.Within
 	if m.Daemon, err = daemon.New(cfg.Settings, options); err != nil {
 		return nil, err
@@ -206,6 +206,7 @@ func (m *Member) serve(ctx context.Context) (err error) {
 	if err := m.setRoutes(row); err != nil {
 		return err
 	}
+	m.Daemon.Expires(m.expiries)
 	if row != nil {
 		go m.followResponderKey(m.Daemon.Stopping(), row.Keys[ledger.KeyResponder])
 		m.Daemon.Go(m.finishRotations)

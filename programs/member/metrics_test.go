@@ -27,7 +27,7 @@ func TestProbesShared(t *testing.T) {
 		begun <- struct{}{}
 		<-end
 		return wire.Health{}, nil
-	})
+	}, func() map[string]string { return nil })
 	// probe returns 0 if the probe is in progress.
 	probe := func(from string) (status int) {
 		go func() {

@@ -30,8 +30,8 @@ func (s *nodeStatus) readable(ctx context.Context) error {
 }
 
 // probes serves /readyz and the paths below it.
-func (s *nodeStatus) probes() http.Handler {
-	forWriters := readiness(s.channel.Name, s.health)
+func (s *nodeStatus) probes(warnings func() map[string]string) http.Handler {
+	forWriters := readiness(s.channel.Name, s.health, warnings)
 	forReaders := limitConcurrency(maxProbes, http.HandlerFunc(s.serveReadable))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == readersProbe {

@@ -24,7 +24,7 @@ type registry struct {
 	expiries []daemon.Expiry
 }
 
-// monitor adds the member's quotas, expiries and disks to its metrics.
+// monitor adds the member's quotas and disks to its metrics.
 func (m *Member) monitor() {
 	d := m.Daemon
 	d.Metrics.MustRegister(newHealthMetrics(m.status, &m.submissions, d.Now))
@@ -40,21 +40,27 @@ func (m *Member) monitor() {
 	}
 	d.WatchDisk(m.cfg.Data)
 	d.Quotas(func(ctx context.Context) []daemon.Quota { return m.readRegistry(ctx).quotas })
-	d.Expires(func(ctx context.Context) []daemon.Expiry {
-		items := m.readRegistry(ctx).expiries
-		if r := m.responder.current.Load(); r != nil {
-			items = append(items, r.expiries()...)
-		}
-		return items
-	})
 }
+
+// expiries lists what expires at a node that serves clients.
+func (m *Member) expiries(ctx context.Context) []daemon.Expiry {
+	items := m.readRegistry(ctx).expiries
+	if r := m.responder.current.Load(); r != nil {
+		items = append(items, r.expiries()...)
+	}
+	return items
+}
+
+// warnings returns the warnings for the node's /readyz.
+func (m *Member) warnings() map[string]string { return m.Daemon.ExpiryWarnings() }
 
 // BackupSuffix turns the path of a data directory into that of an empty file, which each backup writes again.
 const BackupSuffix = ".backed-up"
 
 func (m *Member) readRegistry(ctx context.Context) (r registry) {
 	if n := m.status.running(); n != nil {
-		if err := r.read(ctx, n, m.channel.Name, m.cfg.Now()); err != nil && !errors.Is(err, ledger.ErrStopping) {
+		err := r.read(ctx, n, m.channel.Name, m.cfg.Now())
+		if err != nil && !errors.Is(err, ledger.ErrStopping) && !errors.Is(err, context.Canceled) {
 			m.cfg.Log.Warn("cannot read the quotas and expiries for the metrics", "err", err)
 		}
 	}

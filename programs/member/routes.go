@@ -72,7 +72,7 @@ func (m *Member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (m *Member) listen() error {
 	l := daemon.Listener{
 		Name: "listen", Address: m.cfg.Listen, TLS: m.Daemon.TLSConfig(),
-		Probes: true, Ready: m.status.probes(),
+		Probes: true, Ready: m.status.probes(m.warnings),
 		Limits: daemon.Limits{
 			Connections: MaxConnections, ClientConnections: MaxConnections / 8, ClientRate: clientRate,
 		},

@@ -70,6 +70,8 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 		File:    cfg.StatePath(adminsVersionFile),
 		Logger:  env.Logger,
 		Now:     env.Now,
+
+		ServiceFile: cfg.File,
 	})
 	s.Go(admins.Run)
 	env.Metrics.MustRegister(admins.Metric())
@@ -185,6 +187,38 @@ func adminCertificate(cfg *Config) (cert tls.Certificate, ca *x509.Certificate, 
 // It needs the service's files instead of a credential, and works whether or not the service is running.
 func RecoverAdmin(ctx context.Context, cfg *Config, name string, now func() time.Time) (admin.File, error) {
 	return resetAdmin(ctx, cfg, "admin.recover", name, now)
+}
+
+// AdminsOf returns the admin of each file that is for this service, by the file's path. The admin is zero if the
+// service does not know the token. It leaves out a file that it cannot read.
+func AdminsOf(ctx context.Context, cfg *Config, paths []string) (map[string]admin.Admin, error) {
+	_, ca, err := adminCertificate(cfg)
+	if err != nil {
+		return nil, err
+	}
+	own := admin.File{CA: string(EncodeChain(ca))}
+	db, err := servicedb.Open(ctx, cfg.databaseSource())
+	if err != nil {
+		return nil, err
+	}
+	defer db.Close()
+	keys, err := secrets.Open(ctx, secrets.Config{DB: db, File: cfg.Path(cfg.SecretKey)})
+	if err != nil {
+		return nil, err
+	}
+	list := accounts.New(accounts.Config{
+		DB: db, Secrets: keys, File: cfg.StatePath(adminsVersionFile), Logger: slog.New(slog.DiscardHandler),
+		Now: time.Now,
+	})
+	admins := map[string]admin.Admin{}
+	for _, path := range paths {
+		file, err := admin.ReadFile(path)
+		if err != nil || !file.SameService(own) {
+			continue
+		}
+		admins[path], _ = list.ByToken(ctx, file.Token) // The service refuses every token of an unusable list.
+	}
+	return admins, nil
 }
 
 func resetAdmin(

@@ -147,7 +147,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 		}
 		return nil
 	})
-	s.Expires(func(context.Context) []daemon.Expiry { return c.State().Expiries() })
+	s.Expires(c.expiries)
 	s.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_service_ca_signatures_total",
 		Help: "Signatures by the issuing CAs' keys."}, func() float64 { return float64(c.signatures.Load()) }))
 	return c, nil
@@ -364,4 +364,24 @@ func timestamp(env *component.Env, name, help string, get func() time.Time) {
 	env.Metrics.MustRegister(prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{Name: "quorate_service_" + name + "_timestamp_seconds", Help: help},
 		func() float64 { return float64(max(get().Unix(), 0)) }))
+}
+
+// expiries lists what expires among the CAs. For the root in the service's folder, it adds the commands that renew
+// the CRL. The service cannot know where the files of another root are.
+func (c *issuingCAs) expiries(context.Context) []daemon.Expiry {
+	items := c.State().Expiries()
+	file := c.cfg.Path("root.pem")
+	roots, err := input.ReadChain(file)
+	if err != nil {
+		return items
+	}
+	key := input.Quote(c.cfg.Path("offline/root.key"))
+	list := input.Quote(c.cfg.Path("offline/" + RootCRLName))
+	for i, item := range items {
+		if item.Kind == "root_crl" && item.Name == ca.ID(roots[0]) {
+			items[i].Repair = fmt.Sprintf("with the root's key and last CRL in offline/, run: quorate authority root crl --root %s --root-key %s %s && quorate authority root install %[3]s",
+				input.Quote(file), key, list)
+		}
+	}
+	return items
 }

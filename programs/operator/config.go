@@ -51,6 +51,8 @@ type Config struct {
 
 	// Destination is not nil while the organisation moves to another ledger.
 	Destination *Destination `json:"-"`
+	// File is the absolute path of the configuration file, for messages. It may be empty.
+	File string `json:"-"`
 	// OwnNode is not nil if the first of the nodes runs in the same process.
 	OwnNode *trustpolicy.OwnNode `json:"-"`
 }
@@ -142,8 +144,8 @@ func (c *Config) Check() error {
 		checkAdminEndpoint(c.Admin.Endpoint), c.Audit.check())
 }
 
-// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys. The CA must be
-// valid by the given clock. The trust policy may have expired, because that does not prevent a start.
+// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys. The trust policy
+// may have expired, because that does not prevent a start.
 func (c *Config) CheckFiles(now func() time.Time) error {
 	if err := checkCA(c, now); err != nil {
 		return fmt.Errorf("ca: %w", err)

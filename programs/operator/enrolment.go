@@ -165,9 +165,10 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 		expiring, _ := c.Expiring(ctx, Soon, maxExpiring) // The check "database" reports a failure.
 		for _, credential := range expiring {
 			list = append(list, daemon.Expiry{
-				Kind: "enrolment_credential",
-				Name: credential.ID,
-				At:   credential.Expires,
+				Kind:       "enrolment_credential",
+				Name:       credential.ID,
+				At:         credential.Expires,
+				ShortLived: credential.Expires.Sub(credential.Created) < 2*daemon.Notice,
 			})
 		}
 		return list

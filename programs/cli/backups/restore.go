@@ -1,11 +1,8 @@
 package backups
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -153,7 +150,7 @@ func (r *restored) updateContext(ctx context.Context, fresh admin.File) (name st
 		switch {
 		case fresh.Token == "" && seen.Source != "":
 			return c.Name, nil
-		case fresh.Token != "" && input.ReadJSON(c.Service, &old) == nil && sameKey(old.CA, fresh.CA):
+		case fresh.Token != "" && input.ReadJSON(c.Service, &old) == nil && old.SameService(fresh):
 			old.Token = fresh.Token
 			return c.Name, r.writeAdminFile(old, c.Service)
 		}
@@ -174,19 +171,6 @@ func (r *restored) writeAdminFile(file admin.File, path string) error {
 		return err
 	}
 	return file.Write(path)
-}
-
-// sameKey reports whether two certificates in PEM have one public key.
-func sameKey(a, b string) bool {
-	keyOf := func(text string) []byte {
-		if block, _ := pem.Decode([]byte(text)); block != nil {
-			if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
-				return cert.RawSubjectPublicKeyInfo
-			}
-		}
-		return nil
-	}
-	return keyOf(a) != nil && bytes.Equal(keyOf(a), keyOf(b))
 }
 
 func (r *restored) saveContext(ctx context.Context) (name string, _ error) {

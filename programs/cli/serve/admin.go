@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -170,19 +171,106 @@ func newAdminRemove() *cobra.Command {
 
 func newAdminRecover() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "recover NAME --config FILE --out FILE",
+		Use:   "recover NAME --config FILE [--out FILE]",
 		Short: "Regain access with the service's files",
 		Long: `Give NAME all roles and a new token, and add that admin if necessary. Run this on the service's host
-when no admin has a valid token. The service may be running. The audit trail records it.`,
+when no admin has a valid token. The service may be running. The audit trail records it.
+
+The command puts the token into your saved contexts for NAME at this service. If there are none, it repairs the first
+context whose token the service refuses. Without such a context, it needs --out.`,
 		Example: "  quorate serve admin recover alice --config svc/quorate.json --out alice.json",
 		Args:    cobra.ExactArgs(1),
 	}
-	out := cmd.Flags().String("out", "", "admin file to create")
+	out := cmd.Flags().String("out", "", "admin file to create, or one of this service to repair")
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, args []string) (*cli.Summary, error) {
-		err := createAdminFile(*out, func() (admin.File, error) {
-			return operator.RecoverAdmin(ctx, cfg, args[0], time.Now)
-		})
-		return cli.Summarise(map[string]string{"name": args[0], "admin_file": *out},
-			"%s has all roles. Their admin file is %s.", args[0], *out), err
+		return recoverAdmin(ctx, cfg, args[0], *out)
 	})
+}
+
+// recoverAdmin gives an admin a new token, and writes it to the contexts that need it and to out, which may be empty.
+func recoverAdmin(ctx context.Context, cfg *operator.Config, name, out string) (*cli.Summary, error) {
+	contexts, err := cli.SavedContexts(ctx)
+	if err != nil && out == "" {
+		return nil, err
+	}
+	paths := []string{out}
+	for _, c := range contexts {
+		paths = append(paths, c.Service)
+	}
+	admins, err := operator.AdminsOf(ctx, cfg, paths)
+	if err != nil {
+		return nil, err
+	}
+	contexts = contextsToRepair(contexts, admins, name)
+	if out == "" && len(contexts) == 0 {
+		return nil, input.Usage(errors.New("--out is missing, and no saved context needs a token of this service"))
+	}
+
+	var file admin.File
+	obtain := func() (_ admin.File, err error) {
+		file, err = operator.RecoverAdmin(ctx, cfg, name, time.Now)
+		return file, err
+	}
+	holder, ours := admins[out]
+	repairsOut := ours && (holder.Name == name || isRefused(holder))
+	if out == "" || repairsOut {
+		_, err = obtain()
+	} else {
+		err = createAdminFile(out, obtain)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if repairsOut {
+		if err := replaceToken(out, file.Token); err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range contexts {
+		if err := replaceToken(c.Service, file.Token); err != nil {
+			return nil, fmt.Errorf("repairing the context %s: %w", c.Name, err)
+		}
+	}
+
+	if out == "" {
+		out = contexts[0].Service
+	}
+	summary := cli.Summarise(map[string]string{"name": name, "admin_file": out},
+		"%s has all roles. Their admin file is %s.", name, out)
+	for _, c := range contexts {
+		summary.Add("The context %s has the new token.", c.Name)
+	}
+	return summary, nil
+}
+
+// contextsToRepair returns the contexts of the named admin, or else the first one whose token the service refuses.
+// admins is the result of operator.AdminsOf.
+func contextsToRepair(all []cli.FolderContext, admins map[string]admin.Admin, name string) []cli.FolderContext {
+	var own, refused []cli.FolderContext
+	for _, c := range all {
+		holder, ours := admins[c.Service]
+		switch {
+		case ours && holder.Name == name:
+			own = append(own, c)
+		case ours && isRefused(holder):
+			refused = append(refused, c)
+		}
+	}
+	if len(own) == 0 && len(refused) > 0 {
+		return refused[:1]
+	}
+	return own
+}
+
+// isRefused reports whether an admin's token has expired. That includes the zero admin of an unknown token.
+func isRefused(a admin.Admin) bool { return !time.Now().Before(a.Expires) }
+
+// replaceToken changes only the token of an admin file, whose URL may be that of a tunnel.
+func replaceToken(path, token string) error {
+	file, err := admin.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	file.Token = token
+	return file.Write(path)
 }

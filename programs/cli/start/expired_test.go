@@ -2,6 +2,7 @@ package start_test
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"regexp"
 	"strconv"
@@ -12,10 +13,12 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -108,4 +111,52 @@ func TestRestoreWithAnExpiredPolicy(t *testing.T) {
 		"--signer", "corp/offline/governance.key", "--sole-member", "--yes")
 	testkit.Check(t, l.serveLater("sole", 0).WaitReady(patience(t)))
 	l.run(cli.ExitYes, "Verified as of", "gov", "member", "list")
+}
+
+// awaitWarning waits until /readyz at the monitor of corp answers 200 with a warning that matches a pattern.
+func (l *soleLedger) awaitWarning(pattern string) {
+	cfg := testkit.Must(installation.ReadFile("corp/quorate.json"))
+	warning := regexp.MustCompile(`"expiry": ?"[^"]*` + pattern)
+	for ctx := patience(l.t); ; {
+		page, err := outbound.Get(ctx, http.DefaultClient, "http://"+cfg.Monitor+"/readyz", 1<<20)
+		if err == nil && warning.Match(page) {
+			return
+		}
+		if !daemon.Sleep(ctx, 50*time.Millisecond) {
+			l.t.Fatalf("/readyz lacks the warning %q: %v\n%s", pattern, err, page)
+		}
+	}
+}
+
+func TestWarningsBeforeTheFirstYearEnds(t *testing.T) {
+	testtier.Slow(t)
+	l := initCorp(t, "--host", "localhost")
+	l.serveLater("corp", 340)
+	l.awaitWarning("admin_credential expires")
+	l.awaitWarning("root_crl expires")
+}
+
+func TestRepairOfARefusedToken(t *testing.T) {
+	testtier.Slow(t)
+	l := initCorp(t, "--host", "localhost")
+	testkit.Check(t, l.serveLater("corp", 0).WaitReady(patience(t)))
+	cfg := testkit.Must(installation.ReadService("corp/quorate.json"))
+	longAgo := func() time.Time { return time.Now().AddDate(0, -14, 0) }
+	for _, x := range []struct{ name, file, flags string }{
+		{"ann", "config/contexts/corp/admin.json", ""},
+		{"bob", "bob.json", "--service bob.json"},
+	} {
+		expired := testkit.Must(operator.RecoverAdmin(t.Context(), cfg, x.name, longAgo))
+		testkit.Check(t, expired.Write(x.file))
+		show := strings.Fields("serve admin show " + x.flags)
+		refusal := l.run(cli.ExitNo, "expired", show...)
+		l.run(cli.ExitYes, "has all roles", lastCommand(refusal)...)
+		l.run(cli.ExitYes, x.name, show...)
+	}
+
+	// Another admin's working token is never replaced.
+	other := []string{"serve", "admin", "recover", "eve", "--config", "corp/quorate.json"}
+	l.run(cli.ExitUsage, "--out is missing", other...)
+	l.run(cli.ExitUsage, "exists", append(other, "--out", "bob.json")...)
+	l.run(cli.ExitYes, "ann", "serve", "admin", "show")
 }

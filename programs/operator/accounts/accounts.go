@@ -4,6 +4,7 @@ package accounts
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -33,7 +35,7 @@ import (
 // tokenPrefix starts every token, so that secret scanners can recognise one.
 const tokenPrefix = "quorate_admin_"
 
-// Config configures a Store. All fields are required.
+// Config configures a Store. All fields but ServiceFile are required.
 type Config struct {
 	DB      *store.DB // from servicedb.Open
 	Secrets *secrets.Store
@@ -41,6 +43,8 @@ type Config struct {
 	File   string
 	Logger *slog.Logger
 	Now    func() time.Time
+	// ServiceFile is the path of the service's configuration, for the command that replaces an expired token.
+	ServiceFile string
 }
 
 // A Store has the admins of a service. It is safe for concurrent use.
@@ -172,31 +176,50 @@ func RemoveAll(tx *store.Tx) { tx.Change(`DELETE FROM admins`) }
 
 // Authenticate implements admin.Config.Authenticate. It counts bad tokens, and logs at most one a second.
 func (s *Store) Authenticate(r *http.Request) (context.Context, admin.Admin, error) {
-	var found account
+	var found admin.Admin
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		l, _, err := s.read(r.Context())
+		var err error
+		found, err = s.ByToken(r.Context(), token)
 		if err != nil {
 			return nil, admin.Admin{}, err
-		}
-		hash := hashOf(token) // The time of a comparison of hashes reveals nothing about a token.
-		if i := slices.IndexFunc(l.Accounts, func(a account) bool { return bytes.Equal(a.TokenHash, hash) }); i >= 0 {
-			found = l.Accounts[i]
 		}
 	}
 	now := s.cfg.Now()
 	if now.Before(found.Expires) {
-		return audittrail.WithActor(r.Context(), "admin:"+found.Name), found.Admin, nil
+		return audittrail.WithActor(r.Context(), "admin:"+found.Name), found, nil
 	}
-	refusal := reason.New(reason.AdminTokenRefused, "the bearer token is missing or unknown")
+	cause := "the bearer token is missing or unknown"
+	repair := recoverAdvice("NAME", "") // A stranger learns neither a name nor a path.
 	if found.Name != "" {
-		refusal = reason.New(reason.AdminTokenRefused, "the token of %s expired at %s",
-			found.Name, found.Expires.Format(time.RFC3339))
+		cause = fmt.Sprintf("the token of %s expired at %s", found.Name, found.Expires.Format(time.RFC3339))
+		repair = recoverAdvice(found.Name, s.cfg.ServiceFile)
 	}
 	s.refused.Inc()
 	if s.logged.Swap(now.Unix()) != now.Unix() {
-		s.cfg.Logger.Warn("refused a request to the admin API", "client", r.RemoteAddr, "cause", refusal.Detail)
+		s.cfg.Logger.Warn("refused a request to the admin API", "client", r.RemoteAddr, "cause", cause)
 	}
-	return nil, admin.Admin{}, refusal
+	return nil, admin.Admin{}, reason.New(reason.AdminTokenRefused, "%s; %s", cause, repair)
+}
+
+// recoverAdvice says how an admin gets back in. It ends with a command.
+func recoverAdvice(name, config string) string {
+	return fmt.Sprintf("ask another admin, or get all roles on the service's host: quorate serve admin recover %s --config %s",
+		input.Quote(name), input.Quote(cmp.Or(config, "FILE")))
+}
+
+// ByToken returns the admin who has a token, even if it has expired. The result is zero for an unknown token.
+func (s *Store) ByToken(ctx context.Context, token string) (admin.Admin, error) {
+	l, _, err := s.read(ctx)
+	if err != nil {
+		return admin.Admin{}, err
+	}
+	hash := hashOf(token) // The time of a comparison of hashes reveals nothing about a token.
+	for _, a := range l.Accounts {
+		if bytes.Equal(a.TokenHash, hash) {
+			return a.Admin, nil
+		}
+	}
+	return admin.Admin{}, nil
 }
 
 // Metric returns the counter of bad tokens.
@@ -206,7 +229,11 @@ func (s *Store) Metric() prometheus.Collector { return s.refused }
 func (s *Store) Expiries(ctx context.Context) (all []daemon.Expiry) {
 	l, _, _ := s.read(ctx) // The check of the database reports a failure.
 	for _, a := range l.Accounts {
-		all = append(all, daemon.Expiry{Kind: "admin_credential", Name: a.Name, At: a.Expires})
+		repair := fmt.Sprintf("quorate serve admin update %s --days %d", input.Quote(a.Name), DefaultDays)
+		if !s.cfg.Now().Before(a.Expires) {
+			repair = recoverAdvice(a.Name, s.cfg.ServiceFile)
+		}
+		all = append(all, daemon.Expiry{Kind: "admin_credential", Name: a.Name, At: a.Expires, Repair: repair})
 	}
 	return all
 }

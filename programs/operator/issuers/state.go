@@ -279,9 +279,14 @@ func (s *State) CheckRootCRLs(serviceURL string, now time.Time) error {
 // Expiries lists the issuers, roots, root CRLs and cross-certificates that are not retired.
 func (s *State) Expiries() (out []daemon.Expiry) {
 	for _, i := range s.Issuers {
-		if !i.retired {
-			out = append(out, daemon.Expiry{Kind: "issuing_ca", Name: i.ID, At: i.notAfter})
+		if i.retired {
+			continue
 		}
+		item := daemon.Expiry{Kind: "issuing_ca", Name: i.ID, At: i.notAfter}
+		if i.Authority != nil && i.Authority.Shortens() {
+			item.Effect = "shortens new certificates"
+		}
+		out = append(out, item)
 	}
 	for _, r := range s.Roots {
 		if r.retired {

@@ -198,7 +198,7 @@ func (p *page) expiries(service serviceState, nodes ledgerState) {
 	for _, e := range all {
 		left, when := e.At.Sub(p.Now), view.Date(e.At)
 		switch {
-		case left > operator.Soon, e.Automatic && left > overdue(e.Kind):
+		case !e.Due(p.Now):
 			continue
 		case left <= 0:
 			when = p.status("expired").Noting(when.Text)
@@ -207,13 +207,6 @@ func (p *page) expiries(service serviceState, nodes ledgerState) {
 		}
 		s.Row(p.kind(e.Kind).Noting(e.Name), when)
 	}
-}
-
-// overdue returns how long before its expiry a kind should have renewed itself. The alerts use the same periods.
-func overdue(kind string) time.Duration {
-	return cmp.Or(map[string]time.Duration{
-		"trust_policy": 30 * day, "number_statement": 30 * day, "app_proof": 10 * day, "ocsp_responder": 2 * day,
-	}[kind], 6*time.Hour)
 }
 
 // certificates adds one row for all issued certificates that nobody has renewed, with the first expiry.
