@@ -14,7 +14,7 @@ import (
 
 func TestReminders(t *testing.T) {
 	end := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	token := Expiry{Kind: "admin_credential", Name: "alice", At: end, Repair: "quorate renew"}
+	token := Expiry{Kind: "admin_credential", Name: "alice", At: end, Repair: "quorate serve admin update"}
 	responder := Expiry{Kind: "ocsp_responder", At: end, Automatic: true}
 	d := testkit.Must(New(Settings{}, Options{}))
 	t.Cleanup(func() { testkit.Check(t, d.Stop()) })

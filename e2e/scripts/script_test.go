@@ -315,7 +315,7 @@ func scriptPorts(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// build TAG FILE builds quorate with a build tag. The word "clock" in its place gives quorate a [harness.Clock].
+// build TAG FILE builds quorate with a build tag. The word "clock" in its place gives the binary a [harness.Clock].
 func scriptBuild(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: build TAG FILE")

@@ -28,7 +28,7 @@ type Remote struct {
 	readerKey ledger.Signer // once it is open
 	wait      time.Duration
 	MaxAge    time.Duration // oldest accepted proof if there is no --max-age flag; 0 accepts any
-	// AwaitsPolicy is set for a daemon, which starts with an expired trust policy and waits for a new one.
+	// AwaitsPolicy is set for a daemon, which may start with an expired trust policy. It runs the keeper itself.
 	AwaitsPolicy bool
 }
 

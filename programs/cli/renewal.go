@@ -67,7 +67,6 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 	}
 	r.noteClient(k.Client())
 	if k.Expired() && r.AwaitsPolicy {
-		go k.Run(ctx)
 		return k.Client(), k, nil
 	}
 	if err := k.CheckExpiry(ctx); err != nil {

@@ -59,7 +59,11 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 		return errors.Join(err, d.Stop())
 	}
 	file.Watch(g)
+	expired := f.policy.Expired()
 	d.Start()
+	if expired && d.WaitReady(cmd.Context()) != nil {
+		return d.Stop() // The gate was told to stop while it waited for a new trust policy.
+	}
 	ready := "ready"
 	for _, l := range []struct {
 		name    string
