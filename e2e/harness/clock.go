@@ -17,8 +17,8 @@ const ClockVariable = "QUORATE_CLOCK"
 // A Clock is the wall clock of some processes, like that of one machine. Its value is the path of a file that has the
 // offset from the real time in seconds, such as "+3600". libfaketime reads the same format.
 //
-// A program from [BuildWithClock] reads the file each time that it asks for the time. Its monotonic clock and its timers
-// do not move, as after a suspend or a step by NTP.
+// A program from [BuildWithClock] reads the file each time that it asks for the time. Its monotonic clock and its
+// timers do not move, as after a suspend or a step by NTP.
 type Clock string
 
 // NewClock returns a clock that differs from the real time by offset.
