@@ -69,7 +69,9 @@ func (s *crlSet) add(der []byte, rare bool) error {
 	if old != nil {
 		sameEntries := slices.EqualFunc(old.RevokedCertificateEntries, list.RevokedCertificateEntries,
 			func(a, b x509.RevocationListEntry) bool { return a.SerialNumber.Cmp(b.SerialNumber) == 0 })
-		young := list.ThisUpdate.Sub(old.ThisUpdate) < old.NextUpdate.Sub(old.ThisUpdate)/4
+		lifetime := old.NextUpdate.Sub(old.ThisUpdate) - crl.Backdate
+		age := list.ThisUpdate.Sub(old.ThisUpdate) // negative after the ledger's time was taken back
+		young := age >= 0 && age < lifetime/4
 		if list.Number.Cmp(old.Number) <= 0 || sameEntries && young && !old.provisional && !rare {
 			return nil
 		}

@@ -64,9 +64,8 @@ func (s *testResponder) signed(t *testing.T, request []byte) (*second.Response, 
 	return got, body, s.key.n.Load() - before
 }
 
-// TestRevocationTimeIsCappedAtThisUpdate checks that a suspension that began after thisUpdate is reported as of
-// thisUpdate, in new, cached and nonce responses. Once a quorum has attested to a later time, the real time is
-// reported.
+// TestRevocationTimeIsCappedAtThisUpdate checks that a new suspension is reported as of five minutes before thisUpdate,
+// in new, cached and nonce responses. Once a quorum has attested to a later time, the real time is reported.
 func TestRevocationTimeIsCappedAtThisUpdate(t *testing.T) {
 	s := newTestResponder(t, nil)
 	cert, since := device(t, "d", 1), s.now.Add(time.Minute)
@@ -85,10 +84,11 @@ func TestRevocationTimeIsCappedAtThisUpdate(t *testing.T) {
 		}
 	}
 	fresh := s.source.fresh
-	expect(common, fresh, 1)
+	slow := fresh.Add(-5 * time.Minute)
+	expect(common, slow, 1)
 	s.source.fresh = fresh.Add(5 * time.Second) // too little to justify a new signature
-	expect(common, fresh, 0)
-	expect(own, fresh.Add(5*time.Second), 1)
+	expect(common, slow, 0)
+	expect(own, slow.Add(5*time.Second), 1)
 	s.now = s.now.Add(10 * time.Minute)
 	s.source.fresh = s.now
 	expect(common, since, 1)

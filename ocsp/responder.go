@@ -352,16 +352,20 @@ func (r *Responder) singleOf(remote string, id *CertID, status CertStatus, m sna
 	return s, nil
 }
 
+// slowClock is how far a client's clock may be behind, and still see a revocation at once. OpenSSL allows as much for
+// thisUpdate.
+const slowClock = 5 * time.Minute
+
 // publishedAnswer returns the answer about a published certificate.
 //
-// It caps revocationTime at thisUpdate, because a block's time can be later than the time of its cosignatures. Some
-// clients, such as Java's RevocationChecker, accept a certificate while its revocationTime is in their future. The
-// cache stores both original times, so a rebuilt answer matches its signature.
+// It caps revocationTime at slowClock before thisUpdate. Some clients, such as Java's RevocationChecker, accept a
+// certificate while its revocationTime is in their future. The cache stores both original times, so a rebuilt answer
+// matches its signature.
 func (r *Responder) publishedAnswer(id *CertID, status *CertStatus, thisUpdate time.Time) singleResponse {
 	s := singleResponse{certID: id.Raw, status: statusRevoked, revokedAt: status.At, reason: status.Reason,
 		thisUpdate: thisUpdate, nextUpdate: thisUpdate.Add(r.cfg.Staleness), cutoff: r.cfg.ArchiveCutoff}
-	if s.revokedAt.After(thisUpdate) {
-		s.revokedAt = thisUpdate
+	if latest := thisUpdate.Add(-slowClock); s.revokedAt.After(latest) {
+		s.revokedAt = latest
 	}
 	if status.State == Good {
 		s.status = statusGood

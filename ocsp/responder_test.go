@@ -245,6 +245,7 @@ func TestSourceFails(t *testing.T) {
 func TestInvalidSourceStatus(t *testing.T) {
 	now := time.Now()
 	epoch := time.Unix(0, 0)
+	past := now.Add(-time.Hour)
 	tests := []struct {
 		name   string
 		source CertStatus
@@ -259,12 +260,12 @@ func TestInvalidSourceStatus(t *testing.T) {
 		{"revoked tomorrow", CertStatus{Known: true, State: Revoked, At: now.AddDate(0, 0, 1)}, successful, epoch, 0},
 		{"revoked in the year 10000", CertStatus{Known: true, State: Revoked, At: now.AddDate(9000, 0, 0)},
 			successful, epoch, 0},
-		{"revoked with certificateHold", CertStatus{Known: true, State: Revoked, At: now, Reason: 6},
-			successful, now, 0},
-		{"reason 7", CertStatus{Known: true, State: Revoked, At: now, Reason: 7}, successful, now, 0},
-		{"reason 8", CertStatus{Known: true, State: Revoked, At: now, Reason: 8}, successful, now, 0},
-		{"reason -1", CertStatus{Known: true, State: Revoked, At: now, Reason: -1}, successful, now, 0},
-		{"reason 10", CertStatus{Known: true, State: Revoked, At: now, Reason: 10}, successful, now, 10},
+		{"revoked with certificateHold", CertStatus{Known: true, State: Revoked, At: past, Reason: 6},
+			successful, past, 0},
+		{"reason 7", CertStatus{Known: true, State: Revoked, At: past, Reason: 7}, successful, past, 0},
+		{"reason 8", CertStatus{Known: true, State: Revoked, At: past, Reason: 8}, successful, past, 0},
+		{"reason -1", CertStatus{Known: true, State: Revoked, At: past, Reason: -1}, successful, past, 0},
+		{"reason 10", CertStatus{Known: true, State: Revoked, At: past, Reason: 10}, successful, past, 10},
 	}
 	cert := device(t, "d", 1)
 	for _, tt := range tests {

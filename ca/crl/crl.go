@@ -27,10 +27,14 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// DefaultLifetime is the default time from a CRL's thisUpdate to its nextUpdate.
+// Backdate is how long a CRL's thisUpdate lies before the time of its [State]. OpenSSL allows no tolerance, so a
+// verifier with a slow clock would otherwise refuse every new CRL.
+const Backdate = 5 * time.Minute
+
+// DefaultLifetime is the default time from a CRL's State to its nextUpdate.
 const DefaultLifetime = 24 * time.Hour
 
-// MaxLifetime is the longest time from a CRL's thisUpdate to its nextUpdate.
+// MaxLifetime is the longest time from a CRL's State to its nextUpdate.
 const MaxLifetime = 30 * 24 * time.Hour
 
 // MaxShards is the largest number of shards in a Layout.
@@ -130,7 +134,7 @@ type SignerConfig struct {
 	CA     *x509.Certificate // must have the key usage cRLSign and a subject key identifier
 	Key    crypto.Signer     // the CA's key
 	Layout Layout
-	// Lifetime is the time from thisUpdate to nextUpdate, at most MaxLifetime. Zero means DefaultLifetime.
+	// Lifetime is the time from State.AsOf to nextUpdate, at most MaxLifetime. Zero means DefaultLifetime.
 	Lifetime time.Duration
 }
 
@@ -160,8 +164,11 @@ func NewSigner(cfg SignerConfig) (*Signer, error) {
 	return &Signer{cfg}, nil
 }
 
-// Sign returns the DER of one shard's CRL. Its thisUpdate is state.AsOf. An expired certificate stays listed for one
-// more lifetime, because RFC 5280 section 3.3 wants it on one CRL that is issued after its expiry.
+// Sign returns the DER of one shard's CRL. Its thisUpdate is Backdate before state.AsOf. An expired certificate stays
+// listed for one more lifetime, because RFC 5280 section 3.3 wants it on one CRL that is issued after its expiry.
+//
+// No revocation date is later than thisUpdate, because Java accepts a certificate until that date. A new entry's date
+// therefore grows from one CRL to the next, until it has reached the true one.
 func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 	layout := s.cfg.Layout
 	if shard < 0 || shard >= layout.Count() {
@@ -169,14 +176,17 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 	}
 	list := &x509.RevocationList{
 		Number:     state.number(),
-		ThisUpdate: state.AsOf,
+		ThisUpdate: state.AsOf.Add(-Backdate),
 		NextUpdate: state.AsOf.Add(s.cfg.Lifetime),
 	}
 	place := map[string]int{} // of each serial number in the list
 	add := func(e Entry) {
-		expired := !e.NotAfter.IsZero() && e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf)
+		expired := !e.NotAfter.IsZero() && e.NotAfter.Add(s.cfg.Lifetime).Before(list.ThisUpdate)
 		if layout.Shard(e.Serial) != shard || expired {
 			return
+		}
+		if e.Since.After(list.ThisUpdate) {
+			e.Since = list.ThisUpdate
 		}
 		// A revocation during a move to another ledger is imported too. The ledger may have only a suspension.
 		if i, listed := place[e.Serial.String()]; listed {
@@ -187,9 +197,6 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, e.encode())
 	}
 	for _, e := range state.Entries {
-		if e.Since.After(state.AsOf) { // the mirror may be past the checkpoint
-			e.Since = state.AsOf
-		}
 		add(e)
 	}
 	if imported := state.Imported; imported != nil {

@@ -93,7 +93,7 @@ func TestHandler(t *testing.T) {
 	wantListed(t, fetch("0.crl"), reasons{12: 0})
 	first := fetch("1.crl")
 	wantListed(t, first, reasons{11: ledger.KeyCompromise})
-	if !first.ThisUpdate.Equal(now) || !first.NextUpdate.Equal(now.Add(time.Hour)) {
+	if !first.ThisUpdate.Equal(now.Add(-5*time.Minute)) || !first.NextUpdate.Equal(now.Add(time.Hour)) {
 		t.Errorf("the CRL is valid from %v to %v", first.ThisUpdate, first.NextUpdate)
 	}
 
@@ -107,7 +107,7 @@ func TestHandler(t *testing.T) {
 	source.state = &crl.State{Size: 12, AsOf: now.Add(2 * time.Minute), Entries: entries}
 	third := fetch("1.crl")
 	if first.Number.Cmp(second.Number) >= 0 || second.Number.Cmp(third.Number) >= 0 ||
-		!third.ThisUpdate.Equal(source.state.AsOf) {
+		!third.ThisUpdate.Equal(now.Add(-3*time.Minute)) {
 		t.Errorf("CRL numbers %v, %v, %v; the last is of %v",
 			first.Number, second.Number, third.Number, third.ThisUpdate)
 	}
@@ -116,6 +116,36 @@ func TestHandler(t *testing.T) {
 	source.state = &crl.State{Size: 5, BlockTime: 1, AsOf: now.Add(4 * time.Minute), Entries: entries[:3]}
 	if restored := fetch("1.crl"); restored.Number.Cmp(third.Number) <= 0 {
 		t.Errorf("after a restore, the CRL number %v follows %v", restored.Number, third.Number)
+	}
+}
+
+// TestSlowVerifier follows revoked certificates through ten minutes of short-lived CRLs, on a clock that is five
+// minutes slow. Each must be listed with a past date until it has expired on that clock. The date must never go back,
+// and must end at the true one.
+func TestSlowVerifier(t *testing.T) {
+	key, revoked := newKey(), time.Now().Truncate(time.Second)
+	signer := testkit.Must(crl.NewSigner(crl.SignerConfig{CA: newCA(key), Key: key, Lifetime: time.Minute}))
+	state := &crl.State{
+		Entries:  []crl.Entry{{Serial: big.NewInt(1), Since: revoked, NotAfter: revoked.Add(5 * time.Minute)}},
+		Imported: &crl.Imported{Number: big.NewInt(1), Entries: []crl.Entry{{Serial: big.NewInt(2), Since: revoked}}},
+	}
+	var dates [2]time.Time
+	for minute := range 11 {
+		state.AsOf = revoked.Add(time.Duration(minute) * time.Minute)
+		slow := state.AsOf.Add(-5 * time.Minute)
+		list := testkit.Must(x509.ParseRevocationList(testkit.Must(signer.Sign(state, 0))))
+		if list.ThisUpdate.After(slow) || len(list.RevokedCertificateEntries) != 2 {
+			t.Fatalf("at %v, the CRL of %v has %d entries", slow, list.ThisUpdate, len(list.RevokedCertificateEntries))
+		}
+		for i, e := range list.RevokedCertificateEntries {
+			if e.RevocationTime.After(slow) || e.RevocationTime.Before(dates[i]) {
+				t.Errorf("at %v, entry %d has the date %v, after %v", slow, i, e.RevocationTime, dates[i])
+			}
+			dates[i] = e.RevocationTime
+		}
+	}
+	if !dates[0].Equal(revoked) || !dates[1].Equal(revoked) {
+		t.Errorf("the last dates are %v, want %v", dates, revoked)
 	}
 }
 

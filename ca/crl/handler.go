@@ -46,7 +46,7 @@ const retryPause = 5 * time.Second
 type cachedShard struct {
 	mu      sync.Mutex
 	checked *State    // the newest state that der is known to be good for
-	asOf    time.Time // thisUpdate of der
+	asOf    time.Time // of the state that der was signed for
 	der     []byte
 	etag    string
 }

@@ -49,10 +49,12 @@ old_status() {
 	openssl verify -crl_check -CRLfile crl.pem -CAfile $CA -untrusted issuer.pem $1.pem || true
 }
 
-# entries CRL prints the entries of a CRL, one on each line, with the invalidity date last.
+# entries CRL prints the entries of a CRL, one on each line, with the invalidity date last. It omits the
+# revocation dates after 2019, because a CRL moves those of the last five minutes back.
 entries() {
 	openssl crl -in $1 -noout -text | sed -n '/^Revoked/,/Signature Algorithm/p' | sed '1d;$d' | tr -s ' \n' ' ' |
-		sed 's/Serial Number/\n&/g' | sed -E 's/ *$//; s/( Invalidity Date: [^G]*GMT)(.*)/\2\1/' | sort
+		sed 's/Serial Number/\n&/g' | sed -E 's/ *$//; s/( Invalidity Date: [^G]*GMT)(.*)/\2\1/' |
+		sed -E 's/(Revocation Date:)[^G]* 20[2-9][0-9] GMT/\1/' | sort
 }
 
 number() { openssl crl -in $1 -noout -crlnumber | cut -dx -f2 | xargs printf '%48s' | tr ' ' 0; }
@@ -162,7 +164,8 @@ func TestMoveFromOpenSSL(t *testing.T) {
 	m := newMove(t)
 	testtier.Peer(t, "certbot")
 	m.run(opensslCA + `for name in plain web late stolen held byadmin bykey bycmp; do sign $name; done
-		openssl ca -config old/openssl.cnf -revoke plain.pem`)
+		openssl ca -config old/openssl.cnf -revoke plain.pem
+		sed -Ei 's/^(R\t[0-9]+Z\t)[0-9]+Z/\1190102030405Z/' old/index.txt`)
 	m.run(m.exportOpenSSL+`openssl crl -in export/old.crl -noout -text`, `Version 1`)
 	running := m.startService()
 

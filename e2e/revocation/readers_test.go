@@ -4,6 +4,7 @@ package revocation
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/x509"
 	"encoding/base64"
 	"fmt"
@@ -18,11 +19,13 @@ import (
 
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
+	responder "github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -100,6 +103,9 @@ func (w *world) compare(devices []*device) {
 	w.awaitExpiries()
 	w.awaitProofs(devices...)
 	snapshot := testkit.Must(w.Client.Snapshot(w.t.Context(), nil, func(*verify.Snapshot) error { return nil }))
+	m := testkit.Must(mirror.Open(mirror.Config{Client: w.Client, Dir: w.t.TempDir(), MaxAge: time.Hour}))
+	defer m.Close()
+	testkit.Check(w.t, m.Sync(w.t.Context()))
 	lists := map[*x509.Certificate][]byte{}
 	for _, c := range slices.Concat(w.certificates, w.unpublished) {
 		if c.operator == "" && !c.selfIssued() && lists[c.issuer] == nil {
@@ -117,7 +123,7 @@ func (w *world) compare(devices []*device) {
 		for _, c := range w.certificatesOf(d) {
 			w.await(d, func(diffs *differences) {
 				diffs.check("snapshot", c.index, snapshot.Status(c.index), c.status())
-				w.readOCSPAndCRL(diffs, c, lists[c.issuer])
+				w.readOCSPAndCRL(diffs, c, lists[c.issuer], m)
 				w.readEnrolment(diffs, c)
 				w.readContracts(diffs, c)
 			})
@@ -175,13 +181,14 @@ type listing struct {
 	status string
 	reason int
 	since  int64 // Unix seconds
+	latest int64 // the latest date that this answer may give, for the sake of slow clocks
 }
 
-func listed(reason int, since time.Time) listing {
+func listed(reason int, since, latest time.Time) listing {
 	if reason == ocsp.CertificateHold {
-		return listing{"suspended", reason, since.Unix()}
+		return listing{"suspended", reason, since.Unix(), latest.Unix()}
 	}
-	return listing{"revoked", reason, since.Unix()}
+	return listing{"revoked", reason, since.Unix(), latest.Unix()}
 }
 
 func askOCSP(url string, c *certificate) listing {
@@ -192,7 +199,7 @@ func askOCSP(url string, c *certificate) listing {
 	case err != nil:
 		return listing{status: err.Error()}
 	case r.Status == ocsp.Revoked:
-		return listed(r.RevocationReason, r.RevokedAt)
+		return listed(r.RevocationReason, r.RevokedAt, r.ThisUpdate.Add(-5*time.Minute))
 	case r.Status == ocsp.Good:
 		return listing{status: "good"}
 	}
@@ -206,7 +213,7 @@ func searchCRL(der []byte, c *certificate) listing {
 	}
 	for _, e := range list.RevokedCertificateEntries {
 		if e.SerialNumber.Cmp(c.SerialNumber) == 0 {
-			return listed(e.ReasonCode, e.RevocationTime)
+			return listed(e.ReasonCode, e.RevocationTime, list.ThisUpdate)
 		}
 	}
 	return listing{status: "good"}
@@ -218,20 +225,35 @@ func (w *world) vendorCRL(issuer *x509.Certificate) []byte {
 	return testkit.Must(os.ReadFile(filepath.Join(w.dir, name+".crl")))
 }
 
-// readOCSPAndCRL also requires that all responders and CRLs give the same reason and date.
-func (w *world) readOCSPAndCRL(diffs *differences, c *certificate, vendorCRL []byte) {
+// readOCSPAndCRL also requires that all responders and CRLs give the same reason and date. They move a recent date
+// back, so it also compares the dates that they will give later, which are those of the node and of a mirror.
+func (w *world) readOCSPAndCRL(diffs *differences, c *certificate, vendorCRL []byte, m *mirror.Mirror) {
 	node := askOCSP(w.Nodes[0], c)
-	diffs.check("the node's OCSP", c.index, node.status, c.status())
+	id := testkit.Must(responder.NewCertID(crypto.SHA1, c.Raw, c.issuer.Raw))
+	since := testkit.Must(responder.NewLedgerSource(w.Client).Status(w.t.Context(), id)).At.Unix()
+	check := func(reader string, got listing) {
+		diffs.check(reader, c.index, got.status, c.status())
+		diffs.check("the reason in "+reader, c.index, got.reason, node.reason)
+		if got.status != "good" {
+			diffs.check("the date in "+reader, c.index, got.since, min(since, got.latest))
+		}
+	}
+	check("the node's OCSP", node)
 	switch {
 	case c.selfIssued(): // No CA has delegated OCSP to the replica.
-		diffs.check("the replica's OCSP", c.index, askOCSP(w.replica.URL, c), node)
+		check("the replica's OCSP", askOCSP(w.replica.URL, c))
+		return
 	case c.operator != "":
-		diffs.check("the service's OCSP", c.index, askOCSP(w.service(c.operator).Config.HTTP.URL, c), node)
+		check("the service's OCSP", askOCSP(w.service(c.operator).Config.HTTP.URL, c))
 		_, list := fetch(http.Get(c.CRLDistributionPoints[0]))
-		diffs.check("the service's CRL", c.index, searchCRL(list, c), node)
-	case !c.expired():
-		diffs.check("the vendor's CRL", c.index, searchCRL(vendorCRL, c), node)
+		check("the service's CRL", searchCRL(list, c))
+	case c.expired():
+		return
+	default:
+		check("the vendor's CRL", searchCRL(vendorCRL, c))
 	}
+	mirrored := testkit.Must(m.Lookup(ledger.Sum(c.Raw), time.Now()))
+	diffs.check("the date in a mirror", c.index, mirrored.Since.Unix(), since)
 }
 
 func (w *world) readEnrolment(diffs *differences, c *certificate) {

@@ -60,7 +60,7 @@ command therefore refuses the CA of an operator, unless you give --force. The se
 	f.StringVar(&c.state, "state", "", "directory that remembers the CA's certificates between runs")
 	f.StringVar(&c.layout.BaseURL, "base-url", "", "HTTP URL of the directory that serves the shards")
 	f.IntVar(&c.layout.Shards, "shards", 1, "number of shards; a certificate is in shard (serial number mod shards)")
-	f.DurationVar(&c.lifetime, "valid", crl.DefaultLifetime, "time from thisUpdate to nextUpdate; at most 720h")
+	f.DurationVar(&c.lifetime, "valid", crl.DefaultLifetime, "time until nextUpdate; at most 720h")
 	f.DurationVar(&c.maxAge, "max-age", time.Hour, "how old the ledger's newest cosignatures may be")
 	f.BoolVar(&c.force, "force", false, "write the CRL although a service may have imported revocations of the CA")
 	cli.Require(cmd, "key", "out")
@@ -164,13 +164,14 @@ func (c *crlCommand) write(signer *crl.Signer, state *crl.State, emit func(*cli.
 			return err
 		}
 		listed := len(list.RevokedCertificateEntries)
+		asOf := state.AsOf.UTC()
 		written := cli.Summarise(map[string]any{
 			"file":        path,
 			"listed":      listed,
-			"as_of":       list.ThisUpdate,
+			"as_of":       asOf,
 			"next_update": list.NextUpdate,
 		},
-			"written  %s  %d listed  as of %s  next update %s", path, listed, list.ThisUpdate.Format(time.RFC3339),
+			"written  %s  %d listed  as of %s  next update %s", path, listed, asOf.Format(time.RFC3339),
 			list.NextUpdate.Format(time.RFC3339))
 		if err := emit(written); err != nil {
 			return err
