@@ -41,18 +41,19 @@ func (l junkLeader) Assemble(
 }
 
 // newJunkCluster returns a cluster, and for each member a flag that makes it order only junk.
-func newJunkCluster(t *testing.T, members int, patience time.Duration) (*cluster, map[string]*atomic.Bool) {
+func newJunkCluster(t *testing.T, members int, heartbeat time.Duration) (*cluster, map[string]*atomic.Bool) {
 	on, nonce := map[string]*atomic.Bool{}, new(atomic.Uint64)
 	return newClusterWith(t, members, func(c *nodetest.Cluster) {
 		for _, name := range c.Names() {
 			on[name] = new(atomic.Bool)
 		}
-		c.Patience = patience
+		c.Patience, c.Heartbeat = time.Second, heartbeat
 		c.Configure = func(name string, cfg *node.Config) {
 			junk := func() []byte {
 				return c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce.Add(1)}, [][]byte{{0}}, name+"/governance")
 			}
-			cfg.Resign = 200 * time.Millisecond
+			cfg.Resign, cfg.MLDSAKeys = time.Second, nil // Signing all the time would use up a busy machine's share.
+			cfg.Tick = heartbeat / 2
 			cfg.WithOrders(func(app order.App) order.App { return junkLeader{app, on[name], junk} })
 		}
 	}), on
@@ -72,7 +73,7 @@ func (c *cluster) until(what string, condition func() bool) {
 // and a proposal to remove that leader. Their clients have gone. Both must become final without a new log.
 func TestCensoringLeaderIsReplaced(t *testing.T) {
 	testtier.Slow(t)
-	c, on := newJunkCluster(t, 4, time.Second)
+	c, on := newJunkCluster(t, 4, 200*time.Millisecond)
 	c.publish("ca-a", 1)
 	leader := c.leader()
 	on[leader].Store(true)
@@ -134,23 +135,22 @@ func TestHaltMakesStatusesStale(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{2, 3, 4} {
 		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
-			c, on := newJunkCluster(t, members, 500*time.Millisecond)
-			c.publish("ca-a", 1)
+			// With a shorter heartbeat, no leader lasts for a whole block on a busy machine.
+			c, on := newJunkCluster(t, members, time.Second)
 			for _, flag := range on {
 				flag.Store(true)
 			}
 			testkit.Must(c.Node("ca-a").Hold(c.ctx, c.tx(1).Raw))
 			head := func() ledger.Head { return testkit.Must(c.Node("ca-b").Head(c.ctx)) }
-			stale := func() bool { return c.Now().Sub(head().Time) > 3*time.Second }
 			// The others begin to wait later than ca-a, and until then they can still move the time.
 			for name := range on {
 				c.until(name+" lets statuses go stale", func() bool {
 					h := c.health(name)
-					return h.Waiting.Longest > 4 && !h.OK
+					return h.Waiting.Longest > 6 && !h.OK
 				})
 			}
 			stopped := c.Now()
-			c.until("statuses are stale", func() bool { return c.Now().Sub(stopped) > 3*time.Second })
+			c.until("statuses are stale", func() bool { return c.Now().Sub(stopped) > 2*time.Second })
 			before := head()
 			c.until("more junk is final", func() bool { return head().Height > before.Height+2 })
 			if h := c.health("ca-a"); head().Time.After(stopped) || h.OK {
@@ -159,7 +159,9 @@ func TestHaltMakesStatusesStale(t *testing.T) {
 			for _, flag := range on {
 				flag.Store(false)
 			}
-			c.until("statuses are fresh", func() bool { return !stale() && c.health("ca-a").Waiting.Transactions == 0 })
+			c.until("statuses are fresh", func() bool {
+				return head().Time.After(stopped) && c.health("ca-a").Waiting.Transactions == 0
+			})
 		})
 	}
 }

@@ -107,11 +107,6 @@ func (c *cluster) except(not ...string) (out []string) {
 // is down.
 func (c *byzantineCluster) awaitLog(log uint64, names ...string) {
 	c.t.Helper()
-	c.awaitLogContext(c.ctx, log, names...)
-}
-
-func (c *byzantineCluster) awaitLogContext(ctx context.Context, log uint64, names ...string) {
-	c.t.Helper()
 	pause := time.NewTicker(10 * time.Millisecond)
 	defer pause.Stop()
 	for _, name := range names {
@@ -125,7 +120,7 @@ func (c *byzantineCluster) awaitLogContext(ctx context.Context, log uint64, name
 			}
 			select {
 			case <-pause.C:
-			case <-ctx.Done():
+			case <-c.ctx.Done():
 				c.t.Fatalf("%s is in %s, want log %d", name, head.Origin, log)
 			}
 		}

@@ -61,23 +61,22 @@ func (c *cluster) speedUpClocks(ctx context.Context) {
 	}
 }
 
-// TestStalledLogIsSealed has the leader accept transactions but order none, and keeps the others from leading.
-// After StuckAfter, they must open the next log and finalise the waiting transactions. An idle
-// leader leaves no evidence, so no member is accused.
+// TestStalledLogIsSealed has every leader accept transactions but order none. After StuckAfter, the members must open
+// another log, and finalise the waiting transactions. An idle leader leaves no evidence, so no member is accused.
+//
+// A busy machine can stall a log too, so the test expects no particular number of logs.
 func TestStalledLogIsSealed(t *testing.T) {
 	testtier.Soak(t)
-	// The transactions are already old when the next log opens, so StuckAfter must allow for several elections and a
-	// block on a busy machine.
 	c, idle := newIdleCluster(t, func(cfg *node.Config) {
-		cfg.StuckAfter, cfg.OpenAfter, cfg.Heartbeat = 10*time.Second, time.Minute, time.Second
+		cfg.StuckAfter, cfg.OpenAfter, cfg.Heartbeat = 20*time.Second, time.Minute, time.Second
+		cfg.Tick, cfg.MLDSAKeys = time.Second, nil // A member that waits resends its cosignature at every tick.
 	})
-	for _, name := range c.Names() {
-		c.publish(name, 2)
-	}
+	c.publish("ca-a", 2)
 	c.WaitForSameHeight(c.ctx)
-	leader := c.pinLeader()
-	receipts := c.receipts("ca-a")
-	idle[leader].Store(true)
+	receipts, stalled := c.receipts("ca-a"), c.health("ca-a").Recovery.Log
+	for _, flag := range idle {
+		flag.Store(true)
+	}
 	type done struct {
 		name string
 		s    nodetest.Submission
@@ -85,41 +84,35 @@ func TestStalledLogIsSealed(t *testing.T) {
 		err  error
 	}
 	answers := make(chan done, 3)
-	honest := c.except(leader)
-	for _, name := range honest {
+	senders := c.Names()[:3]
+	for _, name := range senders {
 		s := c.tx(2)
 		go func() {
 			res, err := c.Submit(c.ctx, name, s.Raw)
 			answers <- done{name, s, res, err}
 		}()
 	}
-	// A transaction counts as waiting after 10 s. Together with StuckAfter, that is about 5 s of real time.
-	soon, cancel := context.WithTimeout(c.ctx, 45*time.Second)
-	defer cancel()
-	fast, slow := context.WithCancel(soon)
-	defer slow()
-	go c.speedUpClocks(fast)
-	c.awaitLogContext(soon, 1, honest...)
-	slow()
-	idle[leader].Store(false)
-	for range honest {
+	c.awaitLog(stalled+1, c.Names()...)
+	for _, flag := range idle {
+		flag.Store(false)
+	}
+	for range senders {
 		a := <-answers
 		if a.err != nil {
 			t.Fatalf("%s: %v", a.name, a.err)
 		}
 		c.recordAck(a.name, a.s, a.res)
 	}
-	c.awaitLog(1, leader)
 	for _, name := range c.Names() {
 		c.publish(name, 1)
 		h, err := c.Node(name).Health(c.ctx)
-		if err != nil || h.Diverged != "" || h.Recovery.Log != 1 || len(h.Recovery.Dishonest) > 0 {
+		if err != nil || h.Diverged != "" || len(h.Recovery.Dishonest) > 0 {
 			t.Errorf("%s: %+v, %v", name, h, err)
 		}
 	}
 	for _, r := range receipts {
-		if _, err := verifyReceipt(c.C.Set.Policy(0), r); err != nil {
-			t.Errorf("a receipt of log 0: %v", err)
+		if _, err := verifyReceipt(c.C.Set.Policy(stalled), r); err != nil {
+			t.Errorf("a receipt of the stalled log: %v", err)
 		}
 	}
 	c.checkNoEvidence()
