@@ -34,12 +34,12 @@ const (
 type Continuations []Continuation
 
 // With returns the list after a further continuation. It does not change cs. A clock reset also takes back the times of
-// earlier continuations, or all new receipts would count as lost until then.
-func (cs Continuations) With(c Continuation) Continuations {
+// earlier continuations to that of its block, or all new receipts would count as lost until then.
+func (cs Continuations) With(c Continuation, blockTime Millis) Continuations {
 	all := append(slices.Clip(cs), c)
 	for i := range all {
 		if c.Misdated != 0 {
-			all[i].Time = min(all[i].Time, c.Time)
+			all[i].Time = min(all[i].Time, uint64(blockTime/1000))
 		}
 	}
 	return all[max(0, len(all)-MaxContinuations):]

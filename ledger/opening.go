@@ -3,6 +3,7 @@ package ledger
 import (
 	"crypto"
 	"crypto/ed25519"
+	"slices"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -25,18 +26,50 @@ type Opening struct {
 	Reset       *ClockReset        `cbor:"9,keyasint,omitempty"` // lets the first block be dated before Start
 }
 
-// A ClockReset takes a channel's time back after its only member has run with a clock that was ahead. That member's
-// governance key signs it for one block, so a node cannot date blocks back by itself.
+// A ClockReset takes a channel's time back after a quorum has run with clocks that were ahead. Governance keys sign it
+// for one block, so nodes cannot date blocks back by themselves.
 type ClockReset struct {
 	_         struct{} `cbor:",toarray"`
 	From      Millis   // the time of the opening's start block
 	To        Millis   // the first block of the new log must be later than this, instead of From
-	Signature []byte   // over Message
+	Signature []byte   // a sole member's, over Message; with several members, the encoded submission of their Plan
 }
 
 // Message returns what the governance key signs to reset the clock after the block with a header hash.
 func (r *ClockReset) Message(channel, header Hash) []byte {
 	return append([]byte("quorate/clock-reset/1\n"), Encode([]any{channel, header, r.From, r.To})...)
+}
+
+// approvedBy reports whether a quorum of the set's governance keys has approved the reset after the block with a header
+// hash. It ignores a plan's expiry and log, because the log that the plan names may fail to open.
+func (r *ClockReset) approvedBy(set *MemberSet, channel, header Hash) bool {
+	if len(set.Members) == 1 {
+		return profile.VerifySPKI(set.Members[0].Keys[KeyGovernance], r.Message(channel, header), r.Signature)
+	}
+	tx, err := ParseSubmission(r.Signature, ForLedger)
+	if err != nil || tx.Tx.Channel != channel || len(tx.Bodies) != 1 {
+		return false
+	}
+	plan := ParsePlan(tx.Bodies[0])
+	if plan == nil || plan.ResetTo == 0 || plan.ResetTo != r.To || plan.Time != r.From || plan.Start.Header != header {
+		return false
+	}
+	var approvals uint64
+	for _, m := range set.Members {
+		spki := m.Keys[KeyGovernance]
+		i := slices.Index(tx.Tx.Signers, Sum(spki))
+		if i < 0 {
+			continue
+		}
+		key, err := profile.ParseCertifiedKey(spki)
+		if err != nil {
+			return false
+		}
+		if sig := tx.Signatures[i]; key.VerifyCOSE(sig.Alg, sig.ToBeSigned, sig.Bytes) {
+			approvals++
+		}
+	}
+	return approvals >= set.Quorum
 }
 
 // Finality holds a quorum's cosignatures on a checkpoint. The verifier supplies the checkpoint's size and root.
@@ -158,9 +191,8 @@ func (s *SignedOpening) Check(
 		return reason.New(reason.BadOpening, "it is another member's turn to open log %d", o.Log)
 	case !s.VerifiedBy(pub):
 		return reason.New(reason.BadOpening, "its signature does not verify")
-	case o.Reset != nil && (len(after.Members) > 1 ||
-		!profile.VerifySPKI(after.Members[0].Keys[KeyGovernance], o.Reset.Message(channel, header), o.Reset.Signature)):
-		return reason.New(reason.BadOpening, "it resets the clock without the governance key of a sole member")
+	case o.Reset != nil && !o.Reset.approvedBy(after, channel, header):
+		return reason.New(reason.BadOpening, "it resets the clock without the governance keys of a quorum")
 	}
 	sets := []*MemberSet{electors, after}
 	if electors.Number == after.Number {

@@ -13,7 +13,6 @@ import (
 	"unicode"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -65,7 +64,7 @@ func Operation(o wire.Operation, names Names) *Description {
 	return names.describe(args, o.ID)
 }
 
-// Args describes the arguments of an operation, as [ledger.ParseBody] returns them, or a *layout.Plan.
+// Args describes the arguments of an operation, as [ledger.ParseBody] returns them, or a *ledger.Plan.
 func Args(args any, names Names) *Description { return names.describe(args, "") }
 
 // describe calls the function for the operation's type. id is that of the record that the operation creates, if known.
@@ -145,7 +144,7 @@ func (n Names) describe(args any, id string) *Description {
 		return n.appoint(op)
 	case *ledger.CallRightChange:
 		return n.callRight(op)
-	case *layout.Plan:
+	case *ledger.Plan:
 		return recoveryPlan(op)
 	}
 	return unknown(fmt.Errorf("%w: %T", ErrUnknown, args))

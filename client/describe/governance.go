@@ -7,7 +7,6 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -146,11 +145,14 @@ func (n Names) release(op *ledger.Release) *Description {
 	return summary("release %s from quarantine", n.orgName(op.Organisation))
 }
 
-func recoveryPlan(p *layout.Plan) *Description {
+func recoveryPlan(p *ledger.Plan) *Description {
 	x := offerable("continue the channel in log %d after a lost quorum", p.Log)
 	x.add("last block", "height %d of log %d, from %s", p.Start.Height, p.Start.Log, timestamp(p.Time.Time()))
 	x.add("entries kept", "%d, with root %x", p.Size, p.Root)
 	x.add("effect", "every later entry is lost for good, including revocations")
+	if p.ResetTo != 0 {
+		x.add("clock", "the ledger's time goes back to %s", timestamp(p.ResetTo.Time()))
+	}
 	x.Advice = "sign only if quorate node continue check accepts this plan with every copy of the log that you can get"
 	return x
 }

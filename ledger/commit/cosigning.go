@@ -15,9 +15,9 @@ type cosigning struct {
 	memory        *signerMemory
 	renewInterval ledger.Millis
 
-	pool            cosignatures        // of the open log
-	cosignedAt      map[string]uint64   // time of each member's newest cosignature in any log, by cosigner name
-	handovers       []handoverSignature // oldest first
+	pool            cosignatures           // of the open log
+	cosignedAt      map[string]cosignature // each member's latest cosignature in its newest log, by cosigner name
+	handovers       []handoverSignature    // oldest first
 	handoversSentAt ledger.Millis
 }
 
@@ -144,5 +144,8 @@ func (co *cosigning) mustSignHandover() bool {
 // note records a member's newest cosignature and its time.
 func (co *cosigning) note(v cosignature) {
 	co.pool.noteNewest(v)
-	co.cosignedAt[v.name] = max(co.cosignedAt[v.name], v.time)
+	old := co.cosignedAt[v.name]
+	if v.time > old.time || v.Log() > old.Log() { // A recovery plan may have taken the time back.
+		co.cosignedAt[v.name] = v
+	}
 }

@@ -1,10 +1,13 @@
 package commit_test
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -56,6 +59,54 @@ func TestThreeOfFourRenew(t *testing.T) {
 		published := take[commit.Refresh](d)
 		if got, want := w.timeOf(cp, published[len(published)-1].Cosigners...), uint64(d.now/1000); got != want {
 			t.Errorf("the checkpoint has the time %d, want %d", got, want)
+		}
+	}
+}
+
+// startAmong starts member 0, which can also vote, among peers whose clocks show the time in *others.
+func (w *world) startAmong(others *ledger.Millis) *driver {
+	d := w.start(0, nil)
+	d.m = testkit.Must(commit.New(commit.Config{
+		Final: d.m.Final(), Self: w.c.Set.CosignerName(name(0)), Keys: w.ownKeys(0), Facts: state.Direct{},
+		BlockKeys:  []ledger.Hash{ledger.Sum(w.c.SPKI(name(0) + "/block"))},
+		QuorumTime: func(*ledger.MemberSet, ledger.Millis) ledger.Millis { return *others },
+	}))
+	return d
+}
+
+// TestRenewsOnceClocksAreKnown starts a member on an old log. It must sign with the block's time, renew as soon as it
+// knows the other clocks, and not renew again each time that a peer changes its claim.
+func TestRenewsOnceClocksAreKnown(t *testing.T) {
+	w := newWorld(t, 4)
+	var others ledger.Millis
+	d := w.startAmong(&others)
+	d.now += twoDays
+	for _, claim := range []ledger.Millis{0, d.now - 20_000, 0, d.now - 15_000, d.now + twoDays, 0, d.now} {
+		others = claim
+		d.step(commit.Tick{Heard: 4})
+	}
+	var got []ledger.Millis
+	for _, s := range d.asked {
+		got = append(got, ledger.Millis(s.Time*1000))
+	}
+	if want := []ledger.Millis{w.now(), d.now - 20_000, d.now}; !slices.Equal(got, want) {
+		t.Errorf("the member has signed with the times %v, want %v", got, want)
+	}
+}
+
+// TestNoVoteByOneClock has a dishonest leader show a postdated block to a member whose clock is just as far ahead.
+func TestNoVoteByOneClock(t *testing.T) {
+	w := newWorld(t, 4)
+	date := w.now() + twoDays
+	for others, want := range map[ledger.Millis]bool{0: false, w.now(): false, date: true} {
+		block := w.blockAfter(w.states[0], date, 1, "ACME-1")
+		out := testkit.Must(w.startAmong(&others).m.Step(commit.Deliver{Block: block}, date))
+		voted := slices.ContainsFunc(out, func(o commit.Output) bool {
+			sign, ok := o.(commit.Sign)
+			return ok && len(sign.Votes) > 0
+		})
+		if voted != want {
+			t.Errorf("with the other clocks at %d, the member votes for a block of %d: %v", others, date, voted)
 		}
 	}
 }

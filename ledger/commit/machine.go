@@ -35,6 +35,10 @@ type Config struct {
 	// Execute executes a block, or returns ErrDeferred. The default is state.Execute with Facts.
 	Execute func(parent *state.State, b *ledger.Block) (*state.Executed, error)
 
+	// QuorumTime returns the latest time that the clocks of a quorum of set have reached, or 0 if too few are known.
+	// This member's clock shows now. The default takes all clocks to be equal.
+	QuorumTime func(set *ledger.MemberSet, now ledger.Millis) ledger.Millis
+
 	// FindKey reports whether the driver can sign with a key that is in neither Keys nor BlockKeys, because the key is
 	// newer than the machine. id is the SHA-256 of its SubjectPublicKeyInfo. FindKey may be nil.
 	FindKey func(id ledger.Hash) bool
@@ -72,6 +76,7 @@ type Machine struct {
 	fetcher   *fetcher
 
 	signedAt        ledger.Millis // when the last cosignature was requested
+	limited         bool          // the other clocks kept that cosignature below this one
 	stale           bool          // set by LetStale
 	startedOutdated bool          // the protocol version was already too new in New, so the machine signs nothing
 
@@ -101,6 +106,9 @@ func New(cfg Config) (*Machine, error) {
 		cfg.Execute = func(parent *state.State, b *ledger.Block) (*state.Executed, error) {
 			return state.Execute(parent, b, cfg.Facts)
 		}
+	}
+	if cfg.QuorumTime == nil {
+		cfg.QuorumTime = func(_ *ledger.MemberSet, now ledger.Millis) ledger.Millis { return now }
 	}
 	cfg.RenewInterval = cmp.Or(cfg.RenewInterval, 30_000)
 	cfg.ContestedAfter = cmp.Or(cfg.ContestedAfter, 10_000)
@@ -136,7 +144,7 @@ func assemble(cfg Config, ch *chain) *Machine {
 	}
 	m.cosigning = &cosigning{
 		chain: ch, self: m.self, memory: m.memory, renewInterval: cfg.RenewInterval,
-		pool: newCosignatures(), cosignedAt: map[string]uint64{},
+		pool: newCosignatures(), cosignedAt: map[string]cosignature{},
 	}
 	m.seals = &sealPool{
 		chain: ch, self: m.self, memory: m.memory, certs: m.certs, verifier: m.verifier,
@@ -248,7 +256,7 @@ func (m *Machine) Trace(cosigner string) (tlog.Checkpoint, tlog.Signature, bool)
 // Traces holds the data behind [Machine.Trace] and [Machine.Cosigned] for all members.
 type Traces struct {
 	newest     map[voter]cosignature
-	cosignedAt map[string]uint64
+	cosignedAt map[string]cosignature
 }
 
 // Traces returns the value of Config.Seen for a machine that replaces this one.

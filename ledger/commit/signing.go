@@ -54,7 +54,7 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	if m.Outdated() != nil && (!fresh || m.startedOutdated) {
 		return // an outdated build signs its last block once and never renews that signature
 	}
-	if !fresh && (s.Size() < mem.Size || m.stale || !m.renewalDue(now)) {
+	if !fresh && (s.Size() < mem.Size || m.stale || !m.renewalDue(s, now)) {
 		return // already signed a larger tree, or no renewal is due
 	}
 	// A renewal asserts that this state is still the newest, which a member cannot know without a quorum. A verifier
@@ -67,7 +67,9 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 		t = m.memory.signed.Time // The time must not decrease if the clock is set back.
 	}
 	if !m.stale || t == 0 {
-		t, m.signedAt = max(t, uint64(now/1000)), now
+		confirmed := m.confirmedTime(s, now)
+		t = max(t, uint64(confirmed/1000))
+		m.signedAt, m.limited = now, confirmed < now
 	}
 	out.Statement = Statement{
 		Log:    m.chain.log,
@@ -80,10 +82,30 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	out.Key = key
 }
 
-// renewalDue reports whether the last cosignature should be renewed. If the clock has been set back, the signature's
-// age is unknown and renewal is due.
-func (m *Machine) renewalDue(now ledger.Millis) bool {
-	return m.signedAt == 0 || now < m.signedAt || now >= m.signedAt+m.cfg.RenewInterval
+// confirmedTime returns this member's time, but no later than what a quorum's clocks show after s. That limit is never
+// below the time of the state's block, for which a quorum has voted. Until a handover is final, both sets limit it.
+func (m *Machine) confirmedTime(s *state.State, now ledger.Millis) ledger.Millis {
+	e := m.chain.electors(s)
+	limit := m.cfg.QuorumTime(e.next.set, now)
+	if e.handover() && s != m.chain.final {
+		limit = min(limit, m.cfg.QuorumTime(e.now.set, now))
+	}
+	return min(now, max(limit, s.Channel().Time))
+}
+
+// renewalDue reports whether the last cosignature, which is on s, should be renewed. If the clock has been set back,
+// the signature's age is unknown and renewal is due.
+func (m *Machine) renewalDue(s *state.State, now ledger.Millis) bool {
+	if m.signedAt == 0 || now < m.signedAt || now >= m.signedAt+m.cfg.RenewInterval {
+		return true
+	}
+	if !m.limited {
+		return false
+	}
+	// The other clocks may have become known since. Each early renewal must gain a second, so that a peer cannot cause
+	// a flood of them.
+	confirmed, signed := m.confirmedTime(s, now), ledger.Millis(m.memory.signed.Time*1000)
+	return confirmed >= signed+1000 && (confirmed == now || confirmed >= signed+m.cfg.RenewInterval)
 }
 
 // toSign returns the state that this member cosigns next and the key to use, or nil. It picks the newest signable state

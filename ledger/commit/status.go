@@ -53,7 +53,10 @@ func (m *Machine) VotedTo(keys []ledger.Hash) (height uint64) {
 // Cosigned returns the time of each member's latest cosignature, by cosigner name. Times are Unix seconds by the
 // signer's clock. A member is absent if neither this machine nor its predecessors received a cosignature from it.
 func (m *Machine) Cosigned() map[string]uint64 {
-	out := maps.Clone(m.cosigning.cosignedAt)
+	out := map[string]uint64{}
+	for name, v := range m.cosigning.cosignedAt {
+		out[name] = v.time
+	}
 	if m.memory.signed != nil {
 		out[m.self.name] = m.memory.signed.Time
 	}

@@ -113,7 +113,11 @@ func (m *Machine) nextVotes(now ledger.Millis) (votes []*ledger.LogVote, promise
 		if i > 0 && m.chain.electors(m.chain.parent(i)).handover() {
 			break // no member votes above a handover until it is final
 		}
-		if h.Log != m.chain.log || h.Time > now+ledger.MaxTimeAhead || len(own) >= MaxVotes {
+		if h.Log != m.chain.log || len(own) >= MaxVotes {
+			break
+		}
+		// A vote lasts. By their own clocks alone, members that are ahead in turn could certify a postdated block.
+		if h.Time > m.confirmedTime(m.Head(), now)+ledger.MaxTimeAhead {
 			break
 		}
 		at := slices.IndexFunc(own, func(v Voted) bool { return v.Height == h.Height })

@@ -16,8 +16,8 @@ import (
 )
 
 // Assemble implements order.App. It blocks while a proposal would be pointless: the
-// previous block is not yet executed, too many blocks are not yet final, or this node's clock was set back so that the
-// block would be rejected.
+// previous block is not yet executed, too many blocks are not yet final, or this node's clock is behind the log or
+// ahead of a quorum's clocks.
 func (a app) Assemble(ctx context.Context, prev order.Ref, view uint64, txs order.Source) ([]byte, order.Ref, error) {
 	for {
 		block, ref, err := a.propose(ctx, a.log, prev, view, txs)
@@ -60,6 +60,10 @@ func (a app) assemble(ctx context.Context, d draft, txs order.Source) ([]byte, o
 	}
 	// Block times must increase, even if this clock is behind that of the previous leader.
 	ch, now := head.Channel(), a.cfg.blockTime(head)
+	// A block that is dated ahead would stay in this member's Raft log, and the others would refuse it until that date.
+	if now > max(ch.Time, a.peers.clocks.quorumTime(members, now))+ledger.MaxTimeAhead {
+		return nil, order.Ref{}, errNotNow
+	}
 	in, err := a.stillValid(head, txs, now)
 	if err != nil {
 		return nil, order.Ref{}, err

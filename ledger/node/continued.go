@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -20,7 +21,7 @@ import (
 
 // continued is the plan that this member applied last. It is zero if there is none.
 type continued struct {
-	layout.Plan
+	ledger.Plan
 	blocks map[ledger.Hash]*ledger.Block // certified blocks up to the plan's start, by hash
 	reset  *ledger.ClockReset            // for the block at the plan's start, or nil
 }
@@ -28,6 +29,29 @@ type continued struct {
 // awaitsReset reports whether the member has a clock reset that no final block carries yet.
 func (m *Member) awaitsReset() bool {
 	return m.continued.reset != nil && m.driver.lastFinal().Hash == m.continued.Start.Header
+}
+
+// resetClock applies the plan's clock reset to a new state, if the plan starts there.
+func (c *continued) resetClock(st *state.State) {
+	if c.reset != nil && st.Channel().Header == c.Start.Header {
+		st.ResetClock(c.reset)
+	}
+}
+
+// completeReset calls recordReset once the plan's start is final, unless another member has been faster.
+func (m *Member) completeReset(ctx context.Context) {
+	for m.driver.lastFinal().Height <= m.continued.Start.Height {
+		if m.awaitsReset() {
+			err := m.recordReset(ctx)
+			if err == nil {
+				return
+			}
+			m.cfg.Log.Error("cannot record the reset of the clock", "err", err)
+		}
+		if !sleep(ctx, m.cfg.Tick, nil) {
+			return
+		}
+	}
 }
 
 // recordReset causes the block that carries a clock reset. Until then, verifiers would go by the wrong times of earlier

@@ -56,6 +56,8 @@ type driver struct {
 	review     order.Review // of the backlog, at the last tick
 	backdated  bool         // a block has become final long after its date, since the last tick
 	upgrade    upgradeWatch
+	clockRead  ledger.Millis // at the last call of noticeClockStep
+	resampling bool          // the clock has stepped since the last tick began
 
 	signer      *cosign.Signer
 	maySign     bool   // enough peers confirmed that the directory was not rolled back
@@ -77,6 +79,7 @@ func (d *driver) step(in commit.Input) error {
 	if err := d.failure.cause(); err != nil {
 		return err
 	}
+	d.noticeClockStep()
 	queue, ordered := []commit.Input{in}, d.machine.Ordered()
 	for len(queue) > 0 {
 		out, err := d.machine.Step(queue[0], ledger.MillisOf(d.cfg.Now()))
@@ -99,7 +102,7 @@ func (d *driver) step(in commit.Input) error {
 	if err := d.refreshMembership(); err != nil {
 		return d.failure.fail(err)
 	}
-	if ordered && !d.machine.Ordered() {
+	if d.resampling || ordered && !d.machine.Ordered() {
 		d.wakeProposer()
 	}
 	d.connectPendingMembers()
@@ -172,6 +175,7 @@ func (d *driver) perform(o commit.Output) (commit.Input, error) {
 
 // onTick performs the periodic work of the machine and the guard.
 func (d *driver) onTick() {
+	d.resampling = false
 	if d.failure.cause() == nil {
 		if err := errors.Join(d.guard.noticeRetry(), d.guard.forwardStatements(d.machine.Final())); err != nil {
 			d.cfg.Log.Error("the node has failed and is stopping", "err", d.failure.fail(err))
@@ -209,7 +213,12 @@ func (d *driver) progress() progress { return progress{d.machine.Final().Channel
 
 // execute implements commit.Config.Execute.
 func (d *driver) execute(parent *state.State, b *ledger.Block) (*state.Executed, error) {
-	return d.guard.execute(d.progress(), parent, b)
+	x, err := d.guard.execute(d.progress(), parent, b)
+	if err != nil {
+		return nil, err
+	}
+	d.continued.resetClock(x.State)
+	return x, nil
 }
 
 // tick returns the periodic input for the commit machine.
@@ -230,6 +239,17 @@ func (d *driver) pollIfStuck() {
 	if waiting != d.stuckAt {
 		d.stuckAt, d.stuck = waiting, d.cfg.Now()
 	}
+}
+
+// noticeClockStep contacts the peers at once if the clock has jumped forward, as it does after a suspend. That has
+// discarded the samples of their clocks, and the next block would otherwise wait for up to two ticks.
+func (d *driver) noticeClockStep() {
+	now := ledger.MillisOf(d.cfg.Now())
+	if d.clockRead != 0 && now >= d.clockRead+sampleLifetime {
+		d.resampling = true
+		d.exchange.poll()
+	}
+	d.clockRead = now
 }
 
 // wakeProposer makes a waiting Assemble try again.
@@ -295,6 +315,7 @@ func (d *driver) mayPropose(log uint64, prev order.Ref, view uint64) error {
 // openMachine replaces the commit machine with one that starts at st, at startup and after each part of a catch-up.
 // Readers see st only if the stored checkpoint is for exactly that state.
 func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Signed) error {
+	d.continued.resetClock(st)
 	var cosigners []tlog.Signature
 	finalLog := uint64(0)
 	reached := false // whether the state is at the checkpoint; false before the first one and while catching up
@@ -345,6 +366,7 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 		Memory:         memory,
 		RenewInterval:  millis(d.cfg.Resign),
 		Execute:        d.execute,
+		QuorumTime:     d.peers.clocks.quorumTime,
 		MinSize:        d.minSignSize,
 		Seen:           seen,
 	})

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -104,17 +106,12 @@ func (d *driver) loopHealth() (h wire.Health) {
 	if ahead := d.logTimeAhead(); ahead > 0 {
 		h.Error = fmt.Sprintf("the log is %s ahead of this node's clock; no new blocks until then", ahead)
 	}
-	if err := d.peers.clockWrong(); err != nil {
-		h.Error = err.Error()
-	}
 	if waits := d.cfg.Now().Sub(d.stuck); d.stuckAt != 0 && waits > stuckFor {
 		h.Error = fmt.Sprintf("height %d has been waiting for a quorum of cosignatures for %s",
 			d.stuckAt, waits.Round(time.Second))
 	}
-	alone := len(d.roster.members().Members) == 1
-	if dated := d.dated(); alone && dated > ledger.MillisOf(d.cfg.Now())+ledger.MaxTimeAhead {
-		h.Error = fmt.Sprintf("this node has signed with a clock that was ahead, up to %s; if the clock is right now, stop the daemon and run quorate node reset-clock --config FILE --signer GOVERNANCE_KEY",
-			dated.Time().UTC().Format(time.RFC3339))
+	if problem := d.clockProblem(); problem != "" {
+		h.Error = problem
 	}
 	if !d.maySign {
 		h.Error = d.peers.waitingForQuorum()
@@ -134,11 +131,41 @@ func (d *driver) loopHealth() (h wire.Health) {
 	return h
 }
 
-// dated returns the time of the newest block or of this member's last cosignature, whichever is later. Neither can go
+// clockProblem describes a clock that is wrong now, or else what a wrong clock has left behind. It returns "" if there
+// is neither. It runs on the loop.
+func (d *driver) clockProblem() string {
+	set, now := d.roster.members(), ledger.MillisOf(d.cfg.Now())
+	if err := d.peers.clocks.disputed(set, now); err != nil {
+		return err.Error()
+	}
+	dated := d.dated()
+	if dated <= now+ledger.MaxTimeAhead {
+		return ""
+	}
+	until := dated.Time().UTC().Format(time.RFC3339)
+	if len(set.Members) == 1 {
+		return fmt.Sprintf("this node has signed with a clock that was ahead, up to %s; if the clock is right now, stop the daemon and run quorate node reset-clock --config FILE --signer GOVERNANCE_KEY", until)
+	}
+	return fmt.Sprintf("the members have signed with clocks that were ahead, up to %s; if the clocks are right now, %s",
+		until, ClockRepair(set))
+}
+
+// ClockRepair tells a person how several members take the ledger's time back.
+func ClockRepair(set *ledger.MemberSet) string {
+	return fmt.Sprintf("stop all daemons and run quorate node continue plan --config FILE --member %s clock.plan; docs/guides/backups.md has the steps under 'Several clocks were ahead'",
+		strings.Join(set.Names()[:set.Quorum], " --member "))
+}
+
+// dated returns the latest time of a block, of the final checkpoint and of this member's last cosignature. None can go
 // back by itself. It runs on the loop.
 func (d *driver) dated() ledger.Millis {
 	last := cmp.Or(d.signer.Last(), new(commit.Signed))
-	return max(d.machine.Head().Channel().Time, ledger.Millis(last.Time*1000))
+	dated := max(d.machine.Head().Channel().Time, ledger.Millis(last.Time*1000))
+	head, err := d.store.Head(context.Background())
+	if err != nil || (tlog.Checkpoint{Origin: head.Origin}).Log() < d.continued.Log {
+		return dated // There is no checkpoint yet, or a plan is about to replace it.
+	}
+	return max(dated, ledger.MillisOf(head.Time))
 }
 
 // recovery returns the commit machine's recovery state, with member names. It runs on the loop.

@@ -46,9 +46,6 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
-	if plan.reset != nil && st.Channel().Header == plan.Start.Header {
-		st.ResetClock(plan.reset)
-	}
 	m := newMember(&cfg, store, plan)
 	var giveUp context.CancelFunc
 	m.keyring.patience, giveUp = context.WithCancel(m.following.ctx)
@@ -75,6 +72,7 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	keyring := &keyring{cfg: cfg, roster: roster}
 
 	peers := &peers{cfg: cfg, store: store, continued: continued, tasks: tasks, failure: failure, roster: roster,
+		clocks:          clocks{self: cfg.Member, samples: map[string]clockSample{}},
 		builds:          newPeerBuilds(),
 		http:            cfg.wrapClient(cfg.Network.Client()),
 		unauthenticated: cfg.wrapClient(cfg.Network.UnauthenticatedClient())}
@@ -236,10 +234,8 @@ func (m *Member) startSigning(ctx context.Context, begun []*ledger.Block) error 
 	if err := m.failure.cause(); err != nil {
 		return err
 	}
-	if m.awaitsReset() {
-		if err := m.recordReset(ctx); err != nil {
-			return fmt.Errorf("recording the reset of the clock: %w", err)
-		}
+	if m.continued.reset != nil {
+		m.tasks.start(func() { m.completeReset(m.tasks.ctx) })
 	}
 	m.tasks.start(func() { m.catchUp.awaitAdmission(m.tasks.ctx) })
 	if err := m.order(ctx); err != nil {

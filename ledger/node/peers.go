@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/peer"
@@ -53,13 +54,14 @@ func (p *peers) do(ctx context.Context, method, peer, path string, body []byte, 
 	}
 	req.Header.Set("Content-Type", octetStream)
 	p.builds.announce(req.Header)
+	asked := ledger.MillisOf(p.cfg.Now())
 	resp, err := p.http.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
 	if p.roster.sets.Load().newest.ByName(peer) != nil { // A candidate has no say in whether this clock is wrong.
-		p.clocks.note(peer, resp.Header.Get("Date"))
+		p.clocks.note(peer, resp.Header.Get("Date"), asked, ledger.MillisOf(p.cfg.Now()))
 		p.builds.note(peer, resp.Header)
 	}
 	return readAnswer(resp, peer, limit)
@@ -124,7 +126,7 @@ func (p *peers) forward(ctx context.Context, leader string, tx order.Item) error
 
 // clockWrong returns an error if this node's clock disagrees with most other members' clocks.
 func (p *peers) clockWrong() error {
-	return p.clocks.wrong(p.cfg.Now(), len(p.roster.members().Members))
+	return p.clocks.wrong(p.roster.members(), ledger.MillisOf(p.cfg.Now()))
 }
 
 const peerPostTimeout = 5 * time.Second

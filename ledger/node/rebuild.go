@@ -157,8 +157,8 @@ func (r *Rebuilt) Records(ctx context.Context, kind record.Kind, prefix, after [
 }
 
 // Plan returns the plan to continue from the newest block in the given log.
-func (r *Rebuilt) Plan(log uint64) layout.Plan {
-	return layout.Plan{
+func (r *Rebuilt) Plan(log uint64) ledger.Plan {
+	return ledger.Plan{
 		Start: r.position,
 		Size:  r.head.Size(),
 		Root:  r.head.Root(),

@@ -74,6 +74,7 @@ func (d *driver) fit(ctx context.Context) error {
 func (d *driver) draft(ctx context.Context, log uint64, prev order.Ref, view uint64) (draft, error) {
 	next := draft{log: log, view: view}
 	err := d.loop.run(ctx, func() (err error) {
+		d.noticeClockStep()
 		if err := d.mayPropose(log, prev, view); err != nil {
 			return err
 		}

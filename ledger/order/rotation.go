@@ -47,6 +47,9 @@ func (r *Requests) Take(member string, date, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.last[member]
+	if last.date.Sub(now).Milliseconds() > 2*int64(ledger.MaxTimeAhead) {
+		last = request{} // It was taken while the clocks of both members were ahead.
+	}
 	if !date.After(last.date) || now.Sub(last.taken).Abs() < r.patience/2 ||
 		now.Sub(date).Abs().Milliseconds() > 2*int64(ledger.MaxTimeAhead) {
 		return false

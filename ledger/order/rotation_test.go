@@ -149,3 +149,13 @@ func TestChoose(t *testing.T) {
 		t.Errorf("got %d combinations", len(seen))
 	}
 }
+
+// TestRequestsAfterWrongClocks checks that a request from two clocks that were ahead does not hide later ones.
+func TestRequestsAfterWrongClocks(t *testing.T) {
+	r, now := order.NewRequests(10*time.Second), time.Unix(1_800_000_000, 0)
+	for _, at := range []time.Time{now.AddDate(0, 1, 0), now} {
+		if !r.Take("b", at, at) {
+			t.Errorf("the request of %v does not count", at)
+		}
+	}
+}

@@ -24,6 +24,8 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 	}
 	c := &s.channel
 	switch {
+	case s.clockReset && d.Reset == nil:
+		return reason.New(reason.BadOpening, "it lacks the clock reset that this member has applied")
 	case d.Log <= c.Log:
 		return reason.New(reason.BadOpening, "it opens log %d, but the channel is already in log %d", d.Log, c.Log)
 	case d.Start.Log < c.Log:
@@ -36,7 +38,10 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 // ResetClock makes the state report the time of a clock reset as that of its block. The node that is to open a log with
 // that reset calls it before any other use of the state, so that it accepts, dates and cosigns as the new log will. No
 // record changes, and the next block sets the time in the same way at every node.
-func (s *State) ResetClock(r *ledger.ClockReset) { s.channel.Time = r.To }
+//
+// The state then refuses an opening without a reset. A dishonest proposer could otherwise leave it out, and have the
+// members accept a block that every auditor refuses.
+func (s *State) ResetClock(r *ledger.ClockReset) { s.channel.Time, s.clockReset = r.To, true }
 
 // checkLog checks that a header belongs to this state's log, or starts a later log with a valid opening.
 func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
@@ -70,7 +75,7 @@ func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
 		if r := o.Decoded.Reset; r != nil {
 			next.Misdated = r.From
 		}
-		c.Continuations = c.Continuations.With(next)
+		c.Continuations = c.Continuations.With(next, f.head.Time)
 	}
 	f.append(raw)
 }

@@ -253,3 +253,69 @@ func TestOnlyASoleMembersGovernanceKeyResetsTheClock(t *testing.T) {
 		})
 	}
 }
+
+// TestQuorumResetsTheClock has four members date the first block of a log a day before its predecessor.
+func TestQuorumResetsTheClock(t *testing.T) {
+	quorum := []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
+	type attempt struct {
+		plan    ledger.Plan
+		reset   ledger.ClockReset
+		options ledgertest.TxOptions
+		signers []string
+		forged  bool
+	}
+	for name, edit := range map[string]func(*attempt){
+		"valid":            func(*attempt) {},
+		"too few":          func(a *attempt) { a.signers = quorum[:2] },
+		"a block key":      func(a *attempt) { a.signers = []string{quorum[0], quorum[1], "ca-c/block"} },
+		"forged":           func(a *attempt) { a.forged = true },
+		"another channel":  func(a *attempt) { a.options.Channel = &ledger.Hash{1} },
+		"another block":    func(a *attempt) { a.plan.Start.Header[0]++ },
+		"another target":   func(a *attempt) { a.reset.To-- },
+		"another origin":   func(a *attempt) { a.reset.From++ },
+		"an ordinary plan": func(a *attempt) { a.plan.ResetTo, a.reset.To = 0, 0 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := start(t, 4, plenty, nil)
+			x.now = x.now.Add(48 * time.Hour)
+			x.publish(x.c.Device("ACME-1", dns, 0))
+			x.now = x.now.Add(-24 * time.Hour)
+			on, to := x.head.Channel(), ledger.MillisOf(x.now)-1
+			o := testkit.Must(x.c.Opening(on, 4).Decode())
+			a := attempt{signers: quorum, reset: ledger.ClockReset{From: on.Time, To: to},
+				plan: ledger.Plan{Start: o.Start, Time: on.Time, Log: 4, ResetTo: to}}
+			edit(&a)
+			body := ledger.EncodeBody(ledger.OpPlan, a.plan)
+			a.reset.Signature = x.c.Tx(x.now, a.options, [][]byte{body}, a.signers...)
+			if a.forged {
+				envelope := testkit.Must(ledger.ParseSubmission(a.reset.Signature, ledger.ForLedger)).Raw
+				envelope[len(envelope)-1] ^= 1
+			}
+			o.Reset = &a.reset
+			tx := x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-2", dns, 0))}, "acme-cells/line")
+			on.Time = 0 // BlockBy would date the block after it.
+			b, _, err := x.c.BlockBy("ca-a", new(ledger.SignOpening(o, x.c.Key("ca-a/block"))), on, x.now, 1, tx)
+			testkit.Check(t, err)
+			if _, err := state.Execute(x.head, b, facts); (err == nil) != (name == "valid") {
+				t.Fatalf("executing the block: %v", err)
+			}
+			if name == "valid" {
+				x.apply(b)
+				x.checkReplay()
+			}
+		})
+	}
+}
+
+// TestProposerCannotOmitTheReset gives an ordinary opening to a member that has applied a clock reset.
+func TestProposerCannotOmitTheReset(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	x.publish(x.c.Device("ACME-1", dns, 0))
+	signed := x.c.Opening(x.head.Channel(), 4)
+	o := testkit.Must(signed.Decode())
+	testkit.Check(t, x.head.CheckOpening(signed, o))
+	x.head.ResetClock(&ledger.ClockReset{To: 1})
+	if x.head.CheckOpening(signed, o) == nil {
+		t.Error("the member accepts the opening")
+	}
+}

@@ -44,6 +44,8 @@ type State struct {
 	chunks   *tlog.ChunkTree
 	frontier tlog.Frontier
 	channel  record.Channel
+
+	clockReset bool // ResetClock was called on this state; a child does not inherit it
 }
 
 // Empty returns the state before genesis.

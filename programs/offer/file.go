@@ -19,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -149,7 +148,7 @@ func (f *File) add(part *ledger.Offer, effects map[string]*tally) error {
 	}
 	for _, body := range part.Bodies {
 		kind, op, err := ledger.ParseBody(body)
-		if plan := layout.ParsePlan(body); plan != nil {
+		if plan := ledger.ParsePlan(body); plan != nil {
 			op = plan
 		} else if err != nil {
 			return err

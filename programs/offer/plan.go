@@ -2,15 +2,14 @@ package offer
 
 import (
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/layout"
 )
 
 // Plan returns the recovery plan that is the offer's only operation, or nil.
-func (f *File) Plan() *layout.Plan {
+func (f *File) Plan() *ledger.Plan {
 	if len(f.Operations) != 1 {
 		return nil
 	}
-	plan, _ := f.Operations[0].(*layout.Plan)
+	plan, _ := f.Operations[0].(*ledger.Plan)
 	return plan
 }
 

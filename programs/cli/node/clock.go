@@ -21,7 +21,7 @@ a sole member that has once run with a clock that was ahead would otherwise stop
 
 Correct the clock and stop the daemon first. The command validates the log, and keeps every certificate and revocation.
 At its next start the node opens a new log, and the service replaces its OCSP responder certificates. See
-docs/guides/start.md.`,
+docs/guides/start.md. Several members use quorate node continue plan instead.`,
 		Example: "  quorate node reset-clock --config corp/quorate.json --signer corp/offline/governance.key",
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)

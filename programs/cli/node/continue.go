@@ -108,8 +108,12 @@ func describePlan(sources []recovery.SourceReport, f *offer.File, next string) *
 
 func planEffect(f *offer.File) string {
 	p := f.Plan()
-	return fmt.Sprintf("keep %d entries, up to height %d of %s, and continue in log %d",
+	effect := fmt.Sprintf("keep %d entries, up to height %d of %s, and continue in log %d",
 		p.Size, p.Start.Height, p.Time.Time().UTC().Format(time.RFC3339), p.Log)
+	if p.ResetTo != 0 {
+		effect += ", with the ledger's time taken back to " + p.ResetTo.Time().UTC().Format(time.RFC3339)
+	}
+	return effect
 }
 
 func readPlan(path string) (*offer.File, error) {
@@ -130,12 +134,15 @@ func newContinuePlan(service ServiceCheck) *cobra.Command {
 source. Validate the log up to there, and write a plan to continue from it in a new log. This member's node must be
 stopped. A ledger with one member needs no plan, and uses quorate restore.
 
+If the newest block is dated ahead of the clock, the plan also takes the ledger's time back to this machine's.
+
 Entries that no source has are lost for good, including revocations, so pass every copy that exists. The named members
 then run quorate node continue check and quorate sign, and every member runs quorate node continue execute. Read
 docs/guides/backups.md first.`,
 		Example: "  quorate node continue plan --config quorate.json --source ca-b.log.zip --source audit --member ca-a --member ca-b --member ca-c main.plan",
 	}, func(s *recovery.Survey, path string) (*offer.File, string, error) {
-		terms.Expires = time.Now().Add(valid)
+		terms.Now = time.Now()
+		terms.Expires = terms.Now.Add(valid)
 		f, err := s.Plan(terms)
 		if err != nil {
 			return nil, "", err

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -66,7 +67,8 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 	case s.outgrown != nil:
 		return misdated, s.outgrown
 	case len(set.Members) > 1:
-		return misdated, reason.New(reason.NotAuthorised, "the channel has %d members, and only a sole member can reset its clock; correct the clock and restart the node", len(set.Members))
+		return misdated, reason.New(reason.NotAuthorised, "the channel has %d members, and none can reset its time alone; correct the clocks, and if /readyz then says that the members have signed ahead, %s",
+			len(set.Members), node.ClockRepair(set))
 	case set.GovernanceKey(governance.KeyID()) == nil:
 		return misdated, reason.New(reason.NotAuthorised,
 			"the key is not the governance key of %s; pass that with --signer", set.Members[0].Name)
@@ -84,6 +86,36 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 		return misdated, reason.New(reason.NothingChanges, "the log is dated %s, which is not ahead of the clock; if the clock is still wrong, correct it first", misdated.Format(time.RFC3339))
 	}
 	return misdated, nil
+}
+
+// maxResetAge is how far before the present a plan may take the time. A leader can date its blocks back that far.
+const maxResetAge = 7 * 24 * time.Hour
+
+// checkResetTime refuses a plan that takes the ledger to a time that is wrong by this machine's clock.
+func checkResetTime(p *ledger.Plan, now time.Time) error {
+	earliest, latest := ledger.MillisOf(now.Add(-maxResetAge)), ledger.MillisOf(now)+ledger.MaxTimeAhead
+	if p.ResetTo == 0 || earliest <= p.ResetTo && p.ResetTo <= latest {
+		return nil
+	}
+	return reason.New(reason.BadApproval, "the plan sets the ledger's time to %s, but this machine's clock shows %s; correct the clocks, and write a new plan",
+		p.ResetTo.Time().UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+}
+
+// maxSignedPlan is the size in bytes up to which a signed plan leaves room for the rest of an opening.
+const maxSignedPlan = ledger.MaxOpening / 2
+
+// resetOf returns the clock reset of a plan, which the members have signed in tx, or nil if it has none.
+func resetOf(p *ledger.Plan, tx *ledger.Parsed) (*ledger.ClockReset, error) {
+	if p.ResetTo == 0 {
+		return nil, nil
+	}
+	signed := ledger.Submission{Envelope: tx.Raw, Bodies: tx.Bodies}
+	reset := &ledger.ClockReset{From: p.Time, To: p.ResetTo, Signature: signed.Encode()}
+	if len(reset.Signature) > maxSignedPlan {
+		return nil, reason.New(reason.TooLarge, "the signed plan has %d bytes, but a clock reset has room for %d; write one that names fewer members, or members with smaller keys",
+			len(reset.Signature), maxSignedPlan)
+	}
+	return reset, nil
 }
 
 // removeMisdatedResponders removes the OCSP responder certificates that a CA has signed after now. The node would

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -319,4 +321,98 @@ func TestOnlyMemberRefusesItsLostReceipts(t *testing.T) {
 	if got := testkit.Must(ledger.ParseEntry(extra.Epoch)).Epoch.Continuations; len(got) != 1 {
 		t.Errorf("the epoch lists the continuations %v", got)
 	}
+}
+
+// TestQuorumWasAhead has three of four members sign with clocks that are a month ahead. Every member must name the
+// repair once the clocks are right, and that repair must bring fresh statuses back without losing a block.
+func TestQuorumWasAhead(t *testing.T) {
+	testtier.Slow(t)
+	for _, misdated := range []string{"a final block", "a certified block", "cosignatures"} {
+		t.Run(misdated, func(t *testing.T) {
+			if misdated != "a final block" {
+				testtier.Soak(t)
+			}
+			t.Parallel()
+			c := newCluster(t)
+			c.publish("ca-a")
+			height := c.runAhead(misdated)
+			c.stop(everyone...)
+			_, err := ResetClock(c.ctx, c.channel("ca-a"), c.C.Signer("ca-a/governance"), c.Now())
+			if err == nil || !strings.Contains(err.Error(), "quorate node continue plan") {
+				t.Errorf("reset-clock does not name the repair: %v", err)
+			}
+			if c.applyPlan() {
+				height++ // The members record the reset in a block.
+			}
+			c.Start(everyone...)
+			since := c.Now()
+			for _, name := range everyone {
+				c.await(name+" is healthy and fresh", func() bool {
+					h := testkit.Must(c.Node(name).Health(c.ctx))
+					return h.OK && h.Final >= height && h.Freshness.Sub(since).Abs() < time.Hour &&
+						h.Cosigned["ca-b"].Sub(since).Abs() < time.Hour
+				})
+			}
+			c.publish("ca-d")
+			c.finish()
+		})
+	}
+}
+
+// runAhead lets a quorum sign something a month ahead, and corrects the clocks. It returns the height at ca-a.
+func (c *cluster) runAhead(misdated string) uint64 {
+	const month = 30 * 24 * time.Hour
+	health := func(name string) wire.Health { return testkit.Must(c.Node(name).Health(c.ctx)) }
+	height := health("ca-a").Height
+	for _, name := range everyone[:3] {
+		c.SetClock(name, month)
+	}
+	c.await("ca-d has a misdated checkpoint", func() bool { return health("ca-d").Freshness.Sub(c.Now()) > time.Hour })
+	if misdated != "cosignatures" {
+		c.DropCosignatures(misdated == "a certified block")
+		tx, _ := publication(c.C, c.Now().Add(month), 1000, 1)
+		height++
+		c.await("ca-a has "+misdated, func() bool {
+			ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+			defer cancel()
+			_, err := c.Submit(ctx, "ca-a", tx)
+			return err == nil || misdated == "a certified block" && health("ca-a").Height == height
+		})
+	}
+	for _, name := range everyone {
+		c.SetClock(name, 0)
+	}
+	for _, name := range everyone {
+		c.await(name+" names the repair", func() bool {
+			return strings.Contains(health(name).Error, "quorate node continue plan")
+		})
+	}
+	return height
+}
+
+// applyPlan has the stopped members write, sign and apply a plan, and reports whether that has a clock reset.
+func (c *cluster) applyPlan() bool {
+	c.DropCosignatures(false)
+	var exports []string
+	for _, name := range everyone {
+		exports = append(exports, backupOf(c.t, c.C, c.Dir(name), nil))
+	}
+	s := testkit.Must(NewSurvey(c.ctx, c.channel("ca-d"), exports))
+	plan := testkit.Must(s.Plan(Terms{Members: quorum, Now: c.Now(), Expires: c.Now().AddDate(0, 1, 0)}))
+	resets := plan.Plan().ResetTo != 0
+	for _, off := range []time.Duration{-time.Hour, 8 * 24 * time.Hour} {
+		if code, _ := reason.CodeOf(s.Check(plan, c.Now().Add(off))); resets && code != reason.BadApproval {
+			c.t.Errorf("a member whose clock differs from the plan by %v gets %v", off, code)
+		}
+	}
+	testkit.Check(c.t, s.Close())
+	for _, name := range quorum {
+		testkit.Check(c.t, plan.Sign(c.C.Signer(name+"/governance")))
+	}
+	for _, name := range everyone {
+		s := testkit.Must(NewSurvey(c.ctx, c.channel(name), exports))
+		testkit.Must(s.Apply(plan, c.Now()))
+		testkit.Check(c.t, s.Close())
+	}
+	return resets
 }

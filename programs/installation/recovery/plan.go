@@ -23,6 +23,9 @@ type Terms struct {
 	Members []string  // the members whose governance keys will sign; at least a quorum
 	Expires time.Time // no member applies the plan after this time
 	Log     uint64    // the log to open; 0 chooses one
+	// Now is the right time. If several members have a later block, the plan takes the ledger's time back to it, unless
+	// Now is zero. Misdated cosignatures need no such reset, because every plan starts new signer memories.
+	Now time.Time
 }
 
 // Plan returns the unsigned plan to continue from the surveyed position.
@@ -45,6 +48,9 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 			"a plan needs the governance keys of %d members, but names %d; add --member", set.Quorum, len(signers))
 	}
 	plan := s.best.Plan(t.Log)
+	if !t.Now.IsZero() && len(set.Members) > 1 && plan.Time > ledger.MillisOf(t.Now)+ledger.MaxTimeAhead {
+		plan.ResetTo = ledger.MillisOf(t.Now)
+	}
 	if t.Log == 0 {
 		plan.Log = s.nextLog()
 		for !slices.Contains(blockKeys, set.Proposer(plan.Log)) { // An absent proposer would delay the opening.
@@ -55,7 +61,7 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 		return nil, err
 	}
 	return offer.New(offer.Terms{Channel: s.channel.ID, Expires: t.Expires, Signers: signers},
-		[][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
+		[][]byte{ledger.EncodeBody(ledger.OpPlan, plan)})
 }
 
 // nextLog returns the lowest log that a plan should open. As far as maxLogGap allows, that is above the logs in the
@@ -67,7 +73,7 @@ func (s *Survey) nextLog() uint64 {
 }
 
 // checkLog checks that the plan's log can be opened without a fork, and that this member has promised nothing about it.
-func (s *Survey) checkLog(p *layout.Plan) error {
+func (s *Survey) checkLog(p *ledger.Plan) error {
 	if s.outgrown != nil {
 		return s.outgrown
 	}
@@ -97,7 +103,12 @@ func (s *Survey) Check(f *offer.File, now time.Time) error {
 	if err := f.CheckExpiry(now); err != nil {
 		return err
 	}
-	switch have := s.best.Plan(p.Log); {
+	if err := checkResetTime(p, now); err != nil {
+		return err
+	}
+	have := s.best.Plan(p.Log)
+	have.ResetTo = p.ResetTo
+	switch {
 	case have.Start.Compare(p.Start) > 0:
 		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; if the channel is running again, use quorate restore",
 			s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
@@ -125,8 +136,15 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 	if err != nil {
 		return "", reason.New(reason.BadApproval, "%v", err)
 	}
+	reset, err := resetOf(f.Plan(), tx)
+	if err != nil {
+		return "", err
+	}
+	if err := s.removeMisdatedResponders(now); err != nil {
+		return "", err
+	}
 	log := f.Plan().Log
-	if err := s.best.Seal(log, nil); err != nil {
+	if err := s.best.Seal(log, reset); err != nil {
 		return "", err
 	}
 	return s.install(fmt.Sprintf("log-%d", log))

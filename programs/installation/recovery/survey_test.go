@@ -257,7 +257,7 @@ func TestApproval(t *testing.T) {
 	plan := *approved.Plan()
 
 	// signed returns the approved plan after an edit, with signatures by the named keys.
-	signed := func(edit func(*offer.Terms, *layout.Plan), keys ...string) *offer.File {
+	signed := func(edit func(*offer.Terms, *ledger.Plan), keys ...string) *offer.File {
 		terms, p := offer.Terms{Channel: c.Channel, Expires: approved.Expires}, plan
 		for _, key := range c.Signers(keys...) {
 			terms.Signers = append(terms.Signers, key.KeyID())
@@ -265,7 +265,7 @@ func TestApproval(t *testing.T) {
 		if edit != nil {
 			edit(&terms, &p)
 		}
-		f, err := offer.New(terms, [][]byte{ledger.EncodeBody(layout.OpPlan, p)})
+		f, err := offer.New(terms, [][]byte{ledger.EncodeBody(ledger.OpPlan, p)})
 		testkit.Check(t, err)
 		testkit.Check(t, f.Sign(c.Signers(keys...)...))
 		return f
@@ -273,7 +273,7 @@ func TestApproval(t *testing.T) {
 	a := "ca-a/governance"
 	b := "ca-b/governance"
 	three := []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
-	impostor := signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Signers = approved.Signers }, a, b)
+	impostor := signed(func(terms *offer.Terms, _ *ledger.Plan) { terms.Signers = approved.Signers }, a, b)
 	testkit.Check(t, impostor.Sign(withID{c.Signer(a), c.Signer(three[2]).KeyID()}))
 
 	for _, test := range []struct {
@@ -283,22 +283,22 @@ func TestApproval(t *testing.T) {
 		code    reason.Code
 	}{
 		{"two governance keys", signed(nil, a, b), []string{good}, reason.BadApproval},
-		{"a missing signature", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Signers = approved.Signers }, a,
+		{"a missing signature", signed(func(terms *offer.Terms, _ *ledger.Plan) { terms.Signers = approved.Signers }, a,
 			b), []string{good}, reason.BadApproval},
 		{"a forged signature", impostor, []string{good}, reason.BadApproval},
 		{"an admin key", signed(nil, a, b, "acme-cells/admin-1"), []string{good}, reason.BadApproval},
 		{"block keys", signed(nil, "ca-a/block", "ca-b/block", "ca-c/block"), []string{good}, reason.BadApproval},
-		{"another channel", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Channel[0]++ }, three...),
+		{"another channel", signed(func(terms *offer.Terms, _ *ledger.Plan) { terms.Channel[0]++ }, three...),
 			[]string{good}, reason.BadApproval},
-		{"expired", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Expires = now }, three...), []string{good},
+		{"expired", signed(func(terms *offer.Terms, _ *ledger.Plan) { terms.Expires = now }, three...), []string{good},
 			reason.Expired},
-		{"the same log", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 0 }, three...), []string{good},
+		{"the same log", signed(func(_ *offer.Terms, p *ledger.Plan) { p.Log = 0 }, three...), []string{good},
 			reason.BadApproval},
 		{"a log that verifiers would not recognise",
-			signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 3 }, three...), []string{good}, reason.BadApproval},
-		{"a log that cannot open", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 17 }, three...),
+			signed(func(_ *offer.Terms, p *ledger.Plan) { p.Log = 3 }, three...), []string{good}, reason.BadApproval},
+		{"a log that cannot open", signed(func(_ *offer.Terms, p *ledger.Plan) { p.Log = 17 }, three...),
 			[]string{good}, reason.BadApproval},
-		{"another root", signed(func(_ *offer.Terms, p *layout.Plan) { p.Root[0]++ }, three...), []string{good},
+		{"another root", signed(func(_ *offer.Terms, p *ledger.Plan) { p.Root[0]++ }, three...), []string{good},
 			reason.BadCopy},
 		{"sources that end too early", approved, []string{stale}, reason.BadCopy},
 		{"a plan from a stale backup", approve(t, c, wiped(t, c), quorum, stale), []string{stale, good},
@@ -319,7 +319,7 @@ func TestApproval(t *testing.T) {
 	if again := approve(t, c, at, quorum).Plan(); again.Log <= plan.Log {
 		t.Errorf("a second plan opens log %d, after the first one opened log %d", again.Log, plan.Log)
 	}
-	_, _, err := ledger.ParseBody(ledger.EncodeBody(layout.OpPlan, plan))
+	_, _, err := ledger.ParseBody(ledger.EncodeBody(ledger.OpPlan, plan))
 	wantCode(t, err, reason.UnknownOperation)
 }
 
@@ -377,10 +377,10 @@ func FuzzBackup(f *testing.F) {
 	seed, err := os.ReadFile(backupOf(f, c, copyOf(f, grown(ledgertest.NewChronicle(c), 1, quorum...)), nil))
 	testkit.Check(f, err)
 	f.Add(seed)
-	f.Add(ledger.EncodeBody(layout.OpPlan, layout.Plan{Log: 4}))
+	f.Add(ledger.EncodeBody(ledger.OpPlan, ledger.Plan{Log: 4}))
 	f.Add(layout.AppliedPlan{Blocks: [][]byte{{1}}}.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
-		layout.ParsePlan(data)
+		ledger.ParsePlan(data)
 		_, _ = layout.ParseContinued(data)
 		_, _ = firstEntries(data, 3)
 		archive, err := zip.NewReader(bytes.NewReader(data), int64(len(data)))
