@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 // TestHangup checks that a daemon still serves after SIGHUP.
@@ -33,6 +34,26 @@ func TestHangup(t *testing.T) {
 		eventually(t, "the service issues", s.enrol)
 	}
 	p.terminate(t)
+
+	// These daemons have no configuration file.
+	network := devnettest.Start(t, 1)
+	for _, words := range [][]string{{"audit", "follow"}, {"slice", "sync", "--plmn", "001-01", "--out", t.TempDir()}} {
+		monitor := freeAddress()
+		words = append(words, "--dir", t.TempDir(), "--policy", network.Policy, "--node", network.Nodes[0],
+			"--monitor", monitor)
+		p := startProcess(t, monitor, exec.Command("quorate", words...))
+		ready := func(ctx context.Context) error {
+			_, err := getOK(ctx, "http://"+monitor+"/readyz")
+			return err
+		}
+		eventually(t, "the daemon is ready", ready)
+		testkit.Check(t, p.cmd.Process.Signal(syscall.SIGHUP))
+		testkit.Eventually(t, "the daemon logs the signal", func() bool {
+			return bytes.Contains(testkit.Must(os.ReadFile(p.log)), []byte("ignoring SIGHUP"))
+		})
+		eventually(t, "the daemon is still ready", ready)
+		p.terminate(t)
+	}
 }
 
 // TestFullPipe checks that a daemon whose output nobody reads still obeys SIGTERM, and still exits after an error.

@@ -107,6 +107,10 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 		return input.Usage(errors.New("--max-age, --max-lag and --interval must be greater than zero"))
 	}
 	a.cfg.Now, a.cfg.Random, a.cfg.Log = time.Now, rand.Reader, slog.New(slog.NewTextHandler(warn, nil))
+	if !a.once {
+		stop := daemon.SurviveHangups(a.cfg.Log)
+		defer stop()
+	}
 	reader, err := a.ReaderKey()
 	if err != nil {
 		return err

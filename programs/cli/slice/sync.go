@@ -3,6 +3,7 @@ package slice
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"os"
 	"os/exec"
 	"time"
@@ -41,6 +42,11 @@ not say that a certificate is revoked. "quorate slice gate" does both.`,
 	cmd.Flags().BoolVar(&once, "once", false, "write the files once and exit")
 	cli.Require(cmd, "out")
 	return cli.Stream(cmd, func(cmd *cobra.Command, _ []string, emit func(*cli.Summary) error) error {
+		if !once {
+			f.log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+			stop := daemon.SurviveHangups(f.log)
+			defer stop()
+		}
 		follower, err := f.open("sync", true)
 		if err != nil {
 			return err
