@@ -118,8 +118,11 @@ func (g *Gateway) addParts() error {
 		g.Check("strongswan", w.checkProxy)
 		g.Check("strongswan", w.checkConnections)
 		g.Check("strongswan", w.checkRound)
-		g.Check("strongswan", w.checkLists)
+		g.Check("strongswan", w.filter.check)
 		add("strongswan", w.watch)
+		// The probe shows the last check that fails. These two explain why the part does not report that it works.
+		g.Check("strongswan", w.checkLeases)
+		g.Check("strongswan", w.checkLists)
 		if address := g.cfg.StrongSwan.StatusProxy; address != "" {
 			listener := daemon.Listener{Name: "status_proxy", Address: address, Limits: daemon.ForOneClient()}
 			if _, err := g.Listen(listener, w.proxy); err != nil {

@@ -48,6 +48,7 @@ type ikeSA struct {
 	connection string
 	identity   string // the peer's IKE identity
 	queued     int    // how many requests charon has yet to send to the peer
+	addresses  int    // how many virtual IP addresses the peer has
 	// after is the last flush before the peer authenticated. It is zero if the gateway has not seen that happen.
 	after flush
 	// did is that of a certificate with this identity, once the gateway has checked the SA.
@@ -57,24 +58,25 @@ type ikeSA struct {
 // An saKey identifies an SA. The id alone does not, because charon counts from 1 again when it restarts.
 type saKey struct{ id, initiatorSPI, responderSPI string }
 
-// An saHistory follows charon's SAs through its events.
+// An saHistory follows the SAs of all of charon's connections through its events.
 //
 // A peer can rekey its SA at any time without showing a certificate, and charon then reports a new SA with a new age.
 // So only the events tell when a peer has authenticated.
 type saHistory struct {
-	connections []string // the names of those that the gateway watches
-	flushed     flush    // the last one
+	flushed flush // the last one
 
 	sas       map[saKey]ikeSA
 	unchecked map[saKey]bool // the SAs that charon has reported since the gateway last checked them
-	// pending has the SAs that due has returned, or their successors, until they end or the gateway admits them.
+	// pending has the SAs that were unchecked at the last call of markDue, or their successors, until the gateway
+	// checks them.
 	pending map[saKey]bool
 	listed  int // the number of items in the last list, of all connections and in all states
+	// target is the SA that the gateway has last tried to terminate, or its successor.
+	target saKey
 }
 
-func newSAHistory(connections []string) *saHistory {
-	return &saHistory{connections: connections, sas: map[saKey]ikeSA{}, unchecked: map[saKey]bool{},
-		pending: map[saKey]bool{}}
+func newSAHistory() *saHistory {
+	return &saHistory{sas: map[saKey]ikeSA{}, unchecked: map[saKey]bool{}, pending: map[saKey]bool{}}
 }
 
 // apply records an ike-updown, ike-rekey or list-sa event.
@@ -82,7 +84,7 @@ func (h *saHistory) apply(event vici.Event) {
 	if event.Name == "list-sa" {
 		h.listed++
 	}
-	for _, connection := range h.connections {
+	for _, connection := range event.Message.Keys() {
 		section, ok := event.Message.Get(connection).(*vici.Message)
 		if !ok {
 			continue
@@ -100,6 +102,9 @@ func (h *saHistory) apply(event vici.Event) {
 				if h.pending[keyOf(old)] {
 					h.pending[keyOf(successor)] = true
 				}
+				if h.target == keyOf(old) {
+					h.target = keyOf(successor)
+				}
 				h.remove(keyOf(old))
 			}
 		case field(event.Message, "up") == "yes":
@@ -113,8 +118,9 @@ func (h *saHistory) apply(event vici.Event) {
 func (h *saHistory) add(connection string, section *vici.Message, after flush) {
 	key := keyOf(section)
 	tasks, _ := section.Get("tasks-queued").([]string)
+	addresses, _ := section.Get("remote-vips").([]string)
 	h.sas[key] = ikeSA{key: key, connection: connection, identity: field(section, "remote-id"), after: after,
-		queued: len(tasks)}
+		queued: len(tasks), addresses: len(addresses)}
 	h.unchecked[key] = true
 }
 
@@ -146,10 +152,23 @@ func (h *saHistory) uncheckAll() {
 	}
 }
 
-// due returns the unchecked SAs. They are pending from now on.
-func (h *saHistory) due() []saKey {
+// markDue makes the unchecked SAs pending.
+func (h *saHistory) markDue() {
 	maps.Copy(h.pending, h.unchecked)
-	return slices.Collect(maps.Keys(h.unchecked))
+}
+
+// allExcept returns the keys of all SAs but one.
+func (h *saHistory) allExcept(key saKey) []saKey {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(h.sas)), func(other saKey) bool { return other == key })
+}
+
+// addresses returns how many virtual IP addresses all SAs have together.
+func (h *saHistory) addresses() int {
+	var total int
+	for _, sa := range h.sas {
+		total += sa.addresses
+	}
+	return total
 }
 
 // urgent returns the unchecked SAs whose DID has changed or is not known yet.

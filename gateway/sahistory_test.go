@@ -36,7 +36,7 @@ func TestSAHistory(t *testing.T) {
 		"later up restart list":            "ends",
 		"before up down later":             "",
 	} {
-		history := newSAHistory([]string{"cells"})
+		history := newSAHistory()
 		id, spi := 1, 1
 		sa := func() section {
 			return section{"uniqueid": id, "responder-spi": spi, "remote-id": "cell", "state": "ESTABLISHED"}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -30,6 +31,9 @@ const (
 	// maxQueuedTasks is how many of charon's requests a peer may leave waiting. charon names each in the SA's events
 	// and list item, and drops those once they exceed viciMaxLength, which takes about 35,000.
 	maxQueuedTasks = 5000
+	// maxAttempts is how many commands it can take to end an SA. The first runs without the rekeyFilter. The peer
+	// can spoil one each by its rekeyings before the filter, by one that is under way, and by one that gets no answer.
+	maxAttempts = 5
 	// noName is a filter that matches nothing, because swanctl.conf cannot give this name to a connection or a child.
 	noName = "{}"
 )
@@ -80,8 +84,11 @@ func sameParty(a, b *mirror.Certificate) bool {
 type tunnelWatcher struct {
 	g         *Gateway
 	history   *saHistory
-	charon    *viciSession // the current connection
-	connected time.Time    // when the gateway opened it
+	charon    *viciSession  // the current connection
+	connected time.Time     // when the gateway opened it
+	timeout   time.Duration // for each command
+	filter    *rekeyFilter
+	escaped   bool // an SA has outlasted maxAttempts in the last call of enforce
 	proxy     *statusProxy
 	roundDone func()      // from proxy.pauseIfLate
 	checking  atomic.Bool // set during checkSA
@@ -92,6 +99,7 @@ type tunnelWatcher struct {
 	roundBegan   atomic.Pointer[time.Time] // nil between rounds
 	sawHandshake atomic.Bool               // a peer with a certificate has authenticated on this connection
 	shortLists   atomic.Int64              // how many lists in a row have had fewer SAs than charon counts
+	strayCounts  atomic.Int64              // how many counts in a row have found a leased address without an SA
 	// missing has the names in strongswan.connections that charon lacked when the gateway last asked.
 	missing atomic.Pointer[[]string]
 
@@ -101,7 +109,14 @@ type tunnelWatcher struct {
 }
 
 func newTunnelWatcher(g *Gateway) *tunnelWatcher {
-	return &tunnelWatcher{g: g, history: newSAHistory(g.cfg.StrongSwan.Connections), proxy: newStatusProxy(g.http)}
+	return &tunnelWatcher{
+		g:       g,
+		history: newSAHistory(),
+		timeout: viciTimeout,
+		proxy:   newStatusProxy(g.http),
+		// The proxy is on a loopback address, so the gateway then shares its firewall with charon.
+		filter: &rekeyFilter{enabled: g.cfg.StrongSwan.StatusProxy != ""},
+	}
 }
 
 // beginRound does nothing during a round.
@@ -120,7 +135,18 @@ func (w *tunnelWatcher) endRound() {
 
 // watch terminates refused SAs until the connection to charon fails. It checks each new or rekeyed SA, and checks all
 // SAs whenever a status changes on the ledger.
+//
+// Each timeout doubles the time limit. The gateway thus replaces a lost connection, but no charon is too slow for it.
 func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
+	w.filter.remove(ctx)
+	err := w.watchConnection(ctx, working)
+	if errors.Is(err, context.DeadlineExceeded) {
+		w.timeout *= 2
+	}
+	return err
+}
+
+func (w *tunnelWatcher) watchConnection(ctx context.Context, working func()) error {
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
 	w.beginRound()
@@ -128,7 +154,7 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 	w.sawHandshake.Store(false) // charon may have restarted with another environment.
 	w.proxy.used.Store(false)
 	w.connected = w.g.Now()
-	charon, err := dialVICI(ctx, w.g.cfg.Path(w.g.cfg.StrongSwan.Socket), w.history.apply)
+	charon, err := dialVICI(ctx, w.g.cfg.Path(w.g.cfg.StrongSwan.Socket), w.timeout, w.history.apply)
 	if err != nil {
 		return err
 	}
@@ -141,6 +167,12 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 		return err
 	}
 	if err := w.findConnections(ctx); err != nil {
+		return err
+	}
+	// charon may still be running a termination from an earlier connection, so the first count decides.
+	w.strayCounts.Store(maxStrayCounts)
+	defer w.strayCounts.Store(0)
+	if err := w.countLeases(ctx); err != nil {
 		return err
 	}
 	sweeps, lists := time.Tick(sweepInterval), time.Tick(listInterval)
@@ -157,9 +189,15 @@ func (w *tunnelWatcher) watch(ctx context.Context, working func()) error {
 		if err := w.enforce(ctx); err != nil {
 			return err
 		}
-		if len(w.history.pending) == 0 {
+		if !w.escaped {
+			if w.checkRound(ctx) == nil { // charon is fast again.
+				w.timeout = viciTimeout
+				charon.timeout = viciTimeout
+			}
 			w.endRound()
-			working()
+			if w.checkLeases(ctx) == nil {
+				working()
+			}
 		}
 		if len(w.history.unchecked) > 0 { // Events have arrived during a termination.
 			wake = atOnce
@@ -219,7 +257,11 @@ func (w *tunnelWatcher) flush(ctx context.Context) error {
 // sweep makes all SAs due for a check, because certificates expire without a log entry. It always sends a
 // command, so that the gateway notices a charon that has stopped answering.
 func (w *tunnelWatcher) sweep(ctx context.Context) error {
+	w.filter.remove(ctx) // The last removal may have failed.
 	if err := w.findConnections(ctx); err != nil {
+		return err
+	}
+	if err := w.countLeases(ctx); err != nil {
 		return err
 	}
 	if w.listSoon {
@@ -304,15 +346,56 @@ func (w *tunnelWatcher) countSAs(ctx context.Context) (int, error) {
 	return total, nil
 }
 
+// countLeases records whether charon's pools have leased more addresses than its SAs have. That is the only sign of a
+// tunnel that charon is still removing. charon first reports the end of the IKE SA and takes it off its list. It then
+// removes the CHILD SAs, which carry the traffic, and releases the addresses last.
+func (w *tunnelWatcher) countLeases(ctx context.Context) error {
+	before := w.history.addresses()
+	pools, err := w.charon.call(ctx, "get-pools", nil)
+	if err != nil {
+		return err
+	}
+	var leased int
+	for _, name := range pools.Keys() {
+		pool, ok := pools.Get(name).(*vici.Message)
+		if !ok {
+			continue
+		}
+		online, err := strconv.Atoi(field(pool, "online"))
+		if err != nil {
+			return fmt.Errorf("reading the number of leases in charon's pool %q: %w", name, err)
+		}
+		leased += online
+	}
+	if leased > min(before, w.history.addresses()) {
+		w.strayCounts.Add(1)
+	} else {
+		w.strayCounts.Store(0)
+	}
+	return nil
+}
+
 // enforce checks the SAs that are due, and terminates the refused ones. A check of 1,000 SAs takes tens of
 // milliseconds, so the SAs of a newer revocation overtake the rest.
 func (w *tunnelWatcher) enforce(ctx context.Context) error {
 	began := time.Now()
-	due := w.history.due()
+	w.escaped = false
+	w.history.markDue()
 	if err := w.enforceUrgent(ctx); err != nil {
 		return err
 	}
-	for _, key := range due {
+	// An SA that is rekeyed before its turn leaves a pending successor. Each pass checks at least one SA.
+	for len(w.history.pending) > 0 {
+		if err := w.enforcePending(ctx, began); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// enforcePending makes one pass over the pending SAs. began is when enforce was called.
+func (w *tunnelWatcher) enforcePending(ctx context.Context, began time.Time) error {
+	for _, key := range slices.Collect(maps.Keys(w.history.pending)) {
 		if _, lastChange := w.g.position(); lastChange != w.lastChange && time.Since(began) < overtakingTime {
 			if err := w.flush(ctx); err != nil {
 				return err
@@ -338,11 +421,15 @@ func (w *tunnelWatcher) enforceUrgent(ctx context.Context) error {
 }
 
 func (w *tunnelWatcher) enforceOne(ctx context.Context, key saKey) error {
+	delete(w.history.pending, key)
 	if !w.history.unchecked[key] { // It was urgent, or has ended or been rekeyed during a command.
 		return nil
 	}
 	sa := w.history.sas[key]
 	delete(w.history.unchecked, key)
+	if !slices.Contains(w.g.cfg.StrongSwan.Connections, sa.connection) {
+		return nil
+	}
 	w.checking.Store(true)
 	refusal, err := w.checkSA(&sa)
 	w.checking.Store(false)
@@ -351,27 +438,46 @@ func (w *tunnelWatcher) enforceOne(ctx context.Context, key saKey) error {
 	}
 	if refusal == nil {
 		w.history.sas[key] = sa
-		delete(w.history.pending, key)
 		if sa.did != "" && !sa.after.time.Before(w.connected) {
 			w.sawHandshake.Store(true)
 		}
 		return nil
 	}
-	// With force and a negative timeout, charon drops the SA at once and does not wait for the peer to agree.
-	request := map[string]string{"ike-id": key.id, "force": "yes", "timeout": "-1"}
-	answer, err := w.charon.call(ctx, "terminate", request)
-	if answer == nil {
-		return err
-	}
-	if _, remains := w.history.sas[key]; remains { // No event has reported its end or its successor.
-		w.listSoon = true
-	}
-	w.history.remove(key)
-	if err != nil { // The SA has ended by itself, or an event has named its successor.
+	return w.terminate(ctx, sa, refusal)
+}
+
+// terminate ends an SA. charon finds an SA only by an id that each rekeying changes. So if the peer rekeys first,
+// terminate stops it from doing so again, and ends the successor.
+func (w *tunnelWatcher) terminate(ctx context.Context, sa ikeSA, refusal *reason.Error) error {
+	w.history.target = sa.key
+	for attempt := range maxAttempts {
+		key := w.history.target
+		if attempt > 0 { // Each installation also exempts the SAs that have appeared since the last.
+			w.filter.install(ctx, w.history.allExcept(key))
+			defer w.filter.remove(ctx)
+		}
+		// With force and a negative timeout, charon does not wait for the peer to agree. It answers once it has removed
+		// all CHILD SAs.
+		request := map[string]string{"ike-id": key.id, "force": "yes", "timeout": "-1"}
+		answer, err := w.charon.call(ctx, "terminate", request)
+		if answer == nil {
+			return err
+		}
+		if w.history.target != key { // Even a success has then ended only the old SA, which has no CHILD SAs left.
+			continue
+		}
+		if _, remains := w.history.sas[key]; remains { // No event has reported its end or its successor.
+			w.listSoon = true
+		}
+		w.history.remove(key)
+		if err != nil { // The SA has ended by itself.
+			return nil
+		}
+		w.g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
+			"identity", sa.identity)
 		return nil
 	}
-	w.g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
-		"identity", sa.identity)
+	w.escaped = true // The filter does not work. The successor is unchecked, so it gets another turn after the others.
 	return nil
 }
 

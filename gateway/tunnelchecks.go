@@ -14,6 +14,9 @@ const (
 	maxRound = 10 * time.Second
 	// maxShortLists is how many lists in a row may lack an SA. One can seem short if SAs come and go meanwhile.
 	maxShortLists = 2
+	// maxStrayCounts is how many counts in a row may find a leased address without an SA. Each tunnel has such a moment
+	// when it opens and when it ends.
+	maxStrayCounts = 2
 )
 
 // checkRound fails while a refused peer escapes its termination, or charon holds the gateway up.
@@ -22,7 +25,7 @@ func (w *tunnelWatcher) checkRound(context.Context) error {
 	if began == nil || time.Since(*began) < maxRound {
 		return nil
 	}
-	return fmt.Errorf("for %s, the gateway has failed to check or end some of charon's tunnels; check charon's load, and that it has the recipe's charon.conf and status-proxy.conf",
+	return fmt.Errorf("for %s, the gateway has failed to check or end some of charon's tunnels; check charon's load, and that it has the recipe's files and uses the ports 500 and 4500",
 		time.Since(*began).Round(time.Second))
 }
 
@@ -39,6 +42,14 @@ func (w *tunnelWatcher) checkProxy(context.Context) error {
 func (w *tunnelWatcher) checkLists(context.Context) error {
 	if w.shortLists.Load() > maxShortLists {
 		return errors.New("charon has a tunnel that it does not list, so the gateway cannot check it; restart charon")
+	}
+	return nil
+}
+
+// checkLeases fails while charon is removing the CHILD SAs of an IKE SA that it no longer lists.
+func (w *tunnelWatcher) checkLeases(context.Context) error {
+	if w.strayCounts.Load() > maxStrayCounts {
+		return errors.New("charon is still removing a tunnel, which may pass traffic until then; check charon's load")
 	}
 	return nil
 }

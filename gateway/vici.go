@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// viciTimeout limits one command. charon holds some commands back while it checks a peer's status, and gives OCSP
-	// and the CRL ten seconds each.
+	// viciTimeout limits one command at first. charon holds some commands back while it checks a peer's status, and
+	// gives OCSP and the CRL ten seconds each.
 	viciTimeout = 30 * time.Second
 	// viciBacklog is how many events may wait in the gateway. Further ones wait in charon.
 	viciBacklog = 256
@@ -37,11 +37,15 @@ type viciSession struct {
 	conn    *viciConn
 	events  chan vici.Event // closed with the connection; pass each event to deliver
 	handle  func(vici.Event)
+	timeout time.Duration // for one command
 }
 
 // dialVICI connects to charon, and subscribes to the events about IKE SAs. The connection closes when ctx ends.
-func dialVICI(ctx context.Context, socket string, handle func(vici.Event)) (*viciSession, error) {
-	dialer := net.Dialer{Timeout: viciTimeout}
+// If the subscription or a later command exceeds the timeout, its error wraps context.DeadlineExceeded.
+func dialVICI(
+	ctx context.Context, socket string, timeout time.Duration, handle func(vici.Event),
+) (*viciSession, error) {
+	dialer := net.Dialer{Timeout: timeout}
 	raw, err := dialer.DialContext(ctx, "unix", socket)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to charon: %w", err)
@@ -56,12 +60,16 @@ func dialVICI(ctx context.Context, socket string, handle func(vici.Event)) (*vic
 	}
 	events := make(chan vici.Event, viciBacklog)
 	session.NotifyEvents(events)
-	// The library waits five seconds for each confirmation.
-	if err := session.Subscribe("ike-updown", "ike-rekey", "list-sa"); err != nil {
+	late := time.AfterFunc(timeout, func() { _ = raw.Close() })
+	err = session.Subscribe("ike-updown", "ike-rekey", "list-sa")
+	if !late.Stop() {
+		err = context.DeadlineExceeded
+	}
+	if err != nil {
 		return nil, fmt.Errorf("subscribing to charon's events: %w", err)
 	}
 	conn.subscribed.Store(true)
-	return &viciSession{session: session, conn: conn, events: events, handle: handle}, nil
+	return &viciSession{session: session, conn: conn, events: events, handle: handle, timeout: timeout}, nil
 }
 
 // deliver handles an event from s.events, and makes room for the next.
@@ -77,7 +85,7 @@ func (s *viciSession) call(ctx context.Context, command string, arguments map[st
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, viciTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	var answer *vici.Message
 	answered := make(chan struct{})
@@ -123,6 +131,10 @@ type viciConn struct {
 	backlog    chan struct{} // has an element for each event that has been read and not yet delivered
 	done       <-chan struct{}
 }
+
+// SetReadDeadline does nothing. The library would give a subscription only five seconds, which a starved charon can
+// exceed each time.
+func (c *viciConn) SetReadDeadline(time.Time) error { return nil }
 
 // Read implements io.Reader.
 func (c *viciConn) Read(p []byte) (int, error) {

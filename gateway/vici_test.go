@@ -46,7 +46,7 @@ func TestVICI(t *testing.T) {
 	dialed := make(chan error, 1)
 	go func() {
 		var err error
-		session, err = dialVICI(t.Context(), socket, func(vici.Event) {
+		session, err = dialVICI(t.Context(), socket, viciTimeout, func(vici.Event) {
 			if delivered == 0 {
 				testkit.Eventually(t, "a full backlog", func() bool { return len(session.events) == viciBacklog })
 			}

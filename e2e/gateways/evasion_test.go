@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -108,43 +109,137 @@ func TestThiefStallsCharon(t *testing.T) {
 	s.eventually(askReady, `200 ok$`)
 }
 
-// TestThiefRekeysFast revokes a cell that rekeys as fast as it can, while each termination takes a second to reach
-// charon. That stands for any load. Without the recipe's charon.conf the thief wins, and the gateway must say so.
-func TestThiefRekeysFast(t *testing.T) {
+// newSlowSite is like newThiefSite, but the gateway reaches charon through slowSocket. steal connects as a device, lets
+// it rekey as fast as it can, and revokes it.
+func newSlowSite(t *testing.T) (s *site, onCell string, steal func(device string) (stop func())) {
 	s, onCell, connections := newThiefSite(t)
 	s.write("slow.py", slowSocket)
+	s.write("delays", "0 0")
 	s.background("python3", "slow.py")
 	s.killGateway()
 	s.replacements = append([]string{"/run/charon.vici", s.path("slow.vici")}, s.replacements...)
 	s.gateway("strongswan")
-	steal := func(device string) (stop func()) {
+	return s, onCell, func(device string) func() {
 		s.connectAs(onCell, device)
+		s.eventually(onCell+` swanctl --initiate --ike peer1 --timeout 20`, `ok$`)
 		s.eventually(askReady, `200 ok$`)
-		stop = s.stallAndRekey(connections[:1])
+		stop := s.stallAndRekey(connections[:1])
 		s.run(`quorate cert revoke $VENDOR ` + device + `/cert.pem`)
 		return stop
 	}
+}
+
+// TestThiefRekeysFast revokes a cell that can rekey several times before each termination reaches charon. That stands
+// for any load. The tunnel must end all the same, and the good cell peer1 must keep its own.
+func TestThiefRekeysFast(t *testing.T) {
+	s, onCell, steal := newSlowSite(t)
+	for n, tt := range []struct{ name, settings, delays string }{
+		{"slower than the recipe's delay", s.lab.Gateway.Settings, "5 0"},
+		{"without the recipe's delay", "", "1 0"},
+		// Dead peer detection must not end the tunnel in the gateway's place.
+		{"slower than the gateway's first time limits", "charon { retransmit_tries = 1000 }", "32 6"},
+	} {
+		t.Log(tt.name)
+		device := fmt.Sprint("THIEF", n)
+		s.run(`deliver ` + device + `; enrol ` + device)
+		s.write("delays", tt.delays)
+		s.lab.Gateway.Settings = tt.settings
+		s.restartCharon()
+		s.run(`: > delayed`)
+		stop := steal(device)
+		// charon returns the address to its pool once the tunnel is gone. One termination may run out of time.
+		const count = `grep -c terminate delayed`
+		gone := `grep -aq "` + device + `.* went offline" segw/charon.log`
+		for attempt := 1; attempt <= 7; attempt++ {
+			s.eventually(fmt.Sprintf(`%s || [ $(%s) -ge %d ]`, gone, count, attempt), `ok$`)
+		}
+		s.expect(gone, `ok$`)
+		t.Logf("the tunnel was gone after %s terminations", s.run(count))
+		s.expect(onCell+fetchFromCore, `failed$`)
+		stop()
+		s.eventually(askReady, `200 ok$`)
+		s.expect(`nft list tables`, `^ ok$`)
+		s.expect(onCell+` swanctl --list-sas --ike peer1`, `ESTABLISHED`)
+	}
+}
+
+// TestRekeyFilter holds a termination back while the gateway's firewall rules are in place, to see whom they affect.
+func TestRekeyFilter(t *testing.T) {
+	s, onCell, steal := newSlowSite(t)
+	s.write("delays", "5 0")
+	// The good cell belongs to a connection that the gateway does not watch.
+	s.run(`echo 'connections { unwatched : connections.cells { remote { id = "'$(openssl x509 -in OTHER/op.pem -noout \
+		-subject -nameopt sep_comma_plus_space | cut -d= -f2-)'" } } }' >> segw/swanctl.conf; swanctl --load-conns`)
 	stop := steal("REVOKED")
-	s.eventually(onCell+fetchFromCore, `failed$`)
+	s.expect(`swanctl --list-sas`, `unwatched: #`)
+	s.eventually(`nft list tables`, `quorate_gateway`)
+	s.killGateway() // The rules stay.
+	s.expect(`nft list tables`, `quorate_gateway`)
+	testkit.Check(t, s.lab.Cell.Rekey(t.Context(), "peer1"))
+	s.eventually(`cat cell/charon.log`, `peer1\[\d+\] rekeyed between`)
 	stop()
 
+	// A thief can choose its port and its address family. The script needs charon's ports.
+	s.lab.Gateway.Settings = "charon { port = 501\n port_nat_t = 4501 }"
+	s.restartCharon()
+	s.write("send.py", sendAnswers)
+	s.run(`python3 send.py`)
+	s.gateway("strongswan")
+	s.eventually(`nft list tables`, `^ ok$`)
+
+	// If the rules have no effect, the thief wins, and the gateway must say so.
 	s.lab.Gateway.Settings = ""
 	s.restartCharon()
+	s.write("delays", "1 0")
+	s.write("bin/nft", "#!/bin/sh\ncat > /dev/null\n")
 	stop = steal("SUSPENDED")
 	s.eventually(askReady, `failed to check or end.*503 ok$`)
 	s.expect(onCell+fetchFromCore, `tunnel ok$`)
-	stop()
+	s.expect(`curl -sS http://127.0.0.1:82/metrics | grep peer-revoked`, `^ failed$`)
+	s.run(`rm bin/nft`)
 	s.eventually(askReady, `200 ok$`)
 	s.expect(onCell+fetchFromCore, `failed$`)
+	stop()
+
+	// The operator must learn of a missing privilege before there is a thief.
+	s.killGateway()
+	for _, tt := range []struct{ capabilities, want string }{
+		{"-all,+dac_override,+net_bind_service", `not permitted.*CAP_NET_ADMIN.*503 ok$`},
+		{"-all,+dac_override,+net_bind_service,+net_admin", `200 ok$`},
+	} {
+		_, kill := s.background("setpriv", "--no-new-privs", "--inh-caps=-all", "--bounding-set="+tt.capabilities,
+			"quorate", "gateway", "--config", "etc/quorate/gateway.json")
+		s.eventually(askReady, tt.want)
+		kill()
+	}
 }
 
-// slowSocket relays connections to charon, and holds each command "terminate" back.
+// sendAnswers sends IKE messages of an unknown SA in each of charon's encodings. It fails unless the firewall drops
+// exactly those of the exchange CREATE_CHILD_SA.
+const sendAnswers = `import itertools, socket
+for (family, host), source, to, exchange in itertools.product(
+        [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")], [500, 4500], [500, 4500, 9], [34, 35, 36, 37]):
+    marker = b"" if 500 in (source, to) else bytes(4)
+    with socket.socket(family, socket.SOCK_DGRAM) as s:
+        s.bind((host, source))
+        try: sent = s.sendto(marker + bytes(7) + b"x" * 9 + bytes([46, 0x20, exchange, 0x20]) + bytes(99), (host, to))
+        except PermissionError: sent = 0
+    assert (sent == 0) == (exchange == 36), (host, source, to, exchange)
+`
+
+// slowSocket relays connections to charon. The file "delays" says for how many seconds it holds back each command
+// "terminate", and the subscription to an event. The file "delayed" lists those requests.
 const slowSocket = `import socket, socketserver, threading, time
 def copy(source, to):
-    while data := source.recv(65536):
-        if b"\x00\x09terminate" in data: time.sleep(1)
-        to.sendall(data)
-    to.shutdown(socket.SHUT_RDWR)
+    try:
+        while data := source.recv(65536):
+            for request, delay in zip([b"\x00\x09terminate", b"\x03\x09ike-rekey"], open("delays").read().split()):
+                if request in data:
+                    with open("delayed", "a") as log: print(request, file=log)
+                    time.sleep(int(delay))
+            to.sendall(data)
+        to.shutdown(socket.SHUT_RDWR)
+    except OSError: pass
 class Handler(socketserver.BaseRequestHandler):
     def handle(self):
         charon = socket.socket(socket.AF_UNIX)
@@ -221,8 +316,8 @@ HTTPServer(("127.0.0.1", 83), Handler).serve_forever()`)
 		s.eventually(`cat segw/charon.log`, `established between.*ACME-GOOD`)
 		s.eventually(`swanctl --list-sas > sas; ! grep ACME-GOOD sas`, `ok$`)
 	}
-	s.run(`swanctl --load-all`)
 	s.eventually(`swanctl --list-certs --type x509_crl`, `^ ok$`) // The gateway flushes the stale CRL by itself.
+	s.run(`swanctl --load-all`)
 	s.connectAs(onCell, "GOOD")
 }
 
@@ -282,7 +377,8 @@ func (s *site) stallAndRekey(connections []string) (stop func()) {
 }
 
 // TestThiefOutgrowsList opens CHILD SAs until charon cannot list their IKE SA. The gateway starts only then, and with
-// one connection that charon lacks. It must report that name, and still end the tunnel.
+// one connection that charon lacks. It must report that name, and still end the tunnel. A starved charon then needs
+// longer to remove the CHILD SAs than the gateway waits for its answer, and the gateway must not be ready meanwhile.
 func TestThiefOutgrowsList(t *testing.T) {
 	s, onCell := newIPsecSite(t)
 	s.lab.Gateway.Settings = "" // With the recipe's delay, the thief would need an hour.
@@ -306,9 +402,39 @@ func TestThiefOutgrowsList(t *testing.T) {
 	s.gateway("strongswan")
 	s.eventually(askReady, `charon lacks .*cels.*503 ok$`)
 	s.expect(onCell+fetchFromCore, `tunnel ok$`)
+	feed := s.starveCharon()
 	s.run(`quorate cert revoke $VENDOR REVOKED/cert.pem`)
-	s.eventually(onCell+fetchFromCore, `failed$`)
-
+	s.eventually(`swanctl --stats`, `IKE_SAs: 0 total`)
 	s.run(`echo 'connections { cels { version = 1 } }' >> segw/swanctl.conf; swanctl --load-conns`)
+	feed()
+	testkit.Check(t, s.lab.Gateway.SignalCharon(syscall.SIGSTOP))
+	s.eventually(askReady, `answer to terminate.*503 ok$`)
+
+	feed = s.starveCharon()
+	s.eventually(askReady, `still removing.*503 ok$|200 ok$`)
+	const gone = `grep -aq 'went offline' segw/charon.log`
+	s.expect(gone, `failed$`)
+	s.expect(askReady, `503 ok$`)
+	feed()
 	s.eventually(askReady, `200 ok$`)
+	s.expect(gone, `ok$`)
+	s.expect(onCell+fetchFromCore, `failed$`)
+}
+
+// starveCharon lets the security gateway's charon run for a hundredth of the time, until the caller calls feed.
+func (s *site) starveCharon() (feed func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var starving sync.WaitGroup
+	starving.Go(func() {
+		for ctx.Err() == nil {
+			_ = s.lab.Gateway.SignalCharon(syscall.SIGSTOP) // The test notices if charon has ended.
+			<-time.After(200 * time.Millisecond)
+			_ = s.lab.Gateway.SignalCharon(syscall.SIGCONT)
+			<-time.After(2 * time.Millisecond)
+		}
+	})
+	return func() {
+		cancel()
+		starving.Wait()
+	}
 }

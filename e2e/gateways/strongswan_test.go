@@ -22,7 +22,7 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	if err := ipseclab.Available(); err != nil {
 		testtier.Missing(t, "the IPsec lab ("+err.Error()+")")
 	}
-	s = newSite(t, "lego", "python3")
+	s = newSite(t, "lego", "python3", "nft")
 	lab, err := ipseclab.Start(s.dir)
 	testkit.Check(t, err)
 	t.Cleanup(func() {

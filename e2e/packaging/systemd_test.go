@@ -26,7 +26,7 @@ func TestSystemd(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can boot a container")
 	}
-	for _, program := range strings.Fields("systemd-nspawn softhsm2-util openssl curl jq ip sudo psql lego") {
+	for _, program := range strings.Fields("systemd-nspawn softhsm2-util openssl curl jq ip sudo psql lego nft") {
 		testtier.Peer(t, program)
 	}
 	section := func(page, heading string) string { return strings.Join(commands(t, page, heading), "\n") }
@@ -56,6 +56,7 @@ func TestSystemd(t *testing.T) {
 			run(t, "cp", "e2e/packaging/testdata/"+script+".sh", filepath.Join(dir, "test.sh"))
 			const reconnect = "docs/guides/gateway/strongswan/cell-reconnect"
 			run(t, "cp", reconnect+".service", reconnect+".timer", dir)
+			run(t, "cp", "docs/guides/gateway/strongswan/firewall.conf", dir)
 			run(t, "chmod", "-R", "a+rX", dir)
 			boot(t, dir)
 		})

@@ -168,6 +168,11 @@ func (h *Host) RestartCharon() error {
 	return h.startCharon()
 }
 
+// SignalCharon sends a signal to charon.
+func (h *Host) SignalCharon(signal os.Signal) error {
+	return h.charon.Process.Signal(signal)
+}
+
 func (h *Host) startCharon() error {
 	h.Socket = filepath.Join(h.Dir, "charon.vici")
 	for _, name := range []string{"x509", "x509ca", "private"} {

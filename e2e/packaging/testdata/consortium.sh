@@ -63,6 +63,19 @@ rm /etc/quorate/trust/*
 systemctl restart quorate-gateway
 eventually test -e /run/reloaded -a -s /etc/quorate/trust/crls.pem
 
+# With the strongSwan recipe's further override, it can change the container's firewall.
+cp /mnt/firewall.conf /etc/systemd/system/quorate-gateway.service.d
+jq '.strongswan = {socket: "/run/none", connections: ["cells"], status_proxy: "127.0.0.1:8459"}' edited \
+	>/etc/quorate/gateway.json
+nft add table inet quorate_gateway
+systemctl daemon-reload
+systemctl restart quorate-gateway
+eventually sh -c '! nft list table inet quorate_gateway'
+rm /etc/systemd/system/quorate-gateway.service.d/firewall.conf
+cp edited /etc/quorate/gateway.json
+systemctl daemon-reload
+systemctl restart quorate-gateway
+
 # The slice gate listens on a privileged port too. It has no partner, so its certificate is never verified.
 openssl req -config /dev/null -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=sepp \
 	-keyout /etc/quorate/sepp.key -out /etc/quorate/sepp.pem
