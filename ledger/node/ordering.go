@@ -54,6 +54,13 @@ func (o *ordering) submit(ctx context.Context, tx order.Item) error {
 	return fmt.Errorf("the orderer is being started: %w", order.ErrBusy)
 }
 
+// urge tells the engine with which transaction a member has asked for another leader. It does nothing between two logs.
+func (o *ordering) urge(member string, tx order.Item) {
+	if engine := o.raft(); engine != nil {
+		engine.Urge(member, tx)
+	}
+}
+
 func (o *ordering) status() order.Status {
 	if engine := o.raft(); engine != nil {
 		return engine.Status()

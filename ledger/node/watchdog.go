@@ -77,6 +77,9 @@ func (w *watchdog) ask(tx *order.Item) {
 	}
 	w.cfg.Log.Warn("this member asks for another leader, because a transaction is overdue or a block was backdated",
 		"id", hex.EncodeToString(tx.ID[:]), "leader", w.ordering.leaderView().leader)
+	if len(tx.Raw) > 0 {
+		w.ordering.urge(w.cfg.Member, *tx)
+	}
 	w.tasks.startAlone(&w.asking, func() {
 		r := ledger.LeaderRequest{Member: sets.set.ByName(w.cfg.Member).Number, Time: ledger.MillisOf(now),
 			Transaction: tx.Raw}
@@ -122,7 +125,11 @@ func (w *watchdog) receive(ctx context.Context, request []byte) error {
 	w.passOn(request, signer)
 	// The sender must not be able to stop this member from keeping the transaction by hanging up.
 	it, err := w.intake.acceptFromPeer(context.WithoutCancel(ctx), r.Transaction)
-	if err == nil && w.intake.hold(it) == nil {
+	if err != nil {
+		return nil // The request has counted all the same.
+	}
+	w.ordering.urge(signer, it)
+	if w.intake.hold(it) == nil {
 		_ = w.ordering.submit(ctx, it) // resend tries again
 	}
 	return nil

@@ -10,8 +10,16 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// staleAfter is the multiple of the patience for which an account may wait before statuses must go stale.
-const staleAfter = 6
+const (
+	// staleAfter is the multiple of the patience for which an account may wait before statuses must go stale.
+	staleAfter = 6
+
+	// crowdSize is the number of busy accounts from which an honest leader may need longer than that to serve them all.
+	// It still serves each member's longest wait, which the member names in its requests. So a wait in a crowd makes
+	// statuses stale only once it has also been the longest for longestFor times the patience.
+	crowdSize  = 16
+	longestFor = 3
+)
 
 // A Backlog holds the transactions that one member has accepted, until they are final or invalid. It measures how long
 // they wait. It has the capacity of a [Queue], and drops the same transactions when it is full. It is safe for
@@ -25,6 +33,9 @@ type Backlog struct {
 	arrivals uint64
 	served   map[Sender]time.Time // when the wait of each account last restarted
 	reviewed []Wait               // the result of the last review
+	crowded  time.Time            // when a review last found a crowd
+	longest  time.Time            // since when reviewed[0] has been the longest wait
+	stale    bool                 // the result of the last review
 }
 
 type held struct {
@@ -136,27 +147,45 @@ func (b *Backlog) Review(now time.Time) Review {
 	defer b.mu.Unlock()
 	for _, w := range b.reviewed {
 		h := b.held[w.ID]
-		if w.For < staleAfter*b.patience && (h == nil || h.arrival != w.arrival) {
+		goesOn := b.stale && w.For >= staleAfter*b.patience
+		if !goesOn && (h == nil || h.arrival != w.arrival) {
 			b.served[w.account()] = now
 		}
 	}
-	all, served := b.oldestFirst(), map[Sender]time.Time{}
+	all := b.oldestFirst()
 	r := Review{Held: len(all)}
+	busy := map[Sender]time.Time{}
 	for _, h := range all {
-		if _, seen := served[h.account()]; !seen {
-			served[h.account()] = b.served[h.account()]
-			r.Waits = append(r.Waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(served[h.account()])), h.arrival})
+		if _, seen := busy[h.account()]; !seen {
+			busy[h.account()] = b.served[h.account()]
+			r.Waits = append(r.Waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(busy[h.account()])), h.arrival})
 		}
 	}
-	b.served = served // Accounts without a held transaction need no record.
+	// An account that sends to other members shows only when it is served.
+	for account, at := range b.served {
+		if now.Sub(at).Abs() < staleAfter*b.patience {
+			busy[account] = at
+		}
+	}
+	b.served = busy
+	if len(busy) >= crowdSize {
+		b.crowded = now
+	}
 	slices.SortStableFunc(r.Waits, func(x, y Wait) int { return cmp.Compare(y.For, x.For) })
-	b.reviewed = r.Waits
+	if len(r.Waits) == 0 || len(b.reviewed) == 0 || r.Waits[0].account() != b.reviewed[0].account() {
+		b.longest = now
+	}
 	switch {
 	case len(all) == 0:
 	case r.Waits[0].For >= b.patience:
-		r.Overdue, r.Stale = &r.Waits[0].Item, r.Waits[0].For >= staleAfter*b.patience
+		r.Overdue = &r.Waits[0].Item
+		inCrowd := now.Sub(b.crowded) <= r.Waits[0].For
+		excused := inCrowd && now.Sub(b.longest) < longestFor*b.patience
+		r.Stale = r.Waits[0].For >= staleAfter*b.patience && !excused
 	case now.Sub(all[0].since) >= b.patience:
 		r.Overdue = &all[0].Item
 	}
+	b.reviewed = r.Waits
+	b.stale = r.Stale
 	return r
 }

@@ -70,6 +70,7 @@ type simulation struct {
 	longest   time.Duration
 
 	vendor vendor
+	crowd  crowd
 }
 
 // TestPromise runs each kind of consortium with several seeds.
@@ -107,6 +108,20 @@ func TestPromise(t *testing.T) {
 				t.Parallel()
 				for seed := first; seed <= first+seeds/4; seed++ {
 					runVendors(t, seed, members, fate)
+				}
+			})
+		}
+	}
+	sizes := []int{4}
+	if testtier.Long() {
+		sizes = []int{2, 4, 7, 16}
+	}
+	for _, members := range sizes {
+		for _, c := range crowds {
+			t.Run(fmt.Sprintf("%d members, a crowd %+v", members, c), func(t *testing.T) {
+				t.Parallel()
+				for seed := first; seed <= first+seeds/10; seed++ {
+					runCrowd(t, seed, members, c)
 				}
 			})
 		}
@@ -209,7 +224,11 @@ func (s *simulation) runClients() {
 	}
 	for i, p := range s.probes {
 		if p == nil && i < ownProbe && s.rng.IntN(20) == 0 {
-			it := s.made.of(fmt.Sprintf("org%d/admins/key", i), []string{"tiny", "revocation", "bytes"}[i])
+			shape := []string{"tiny", "revocation", "bytes"}[i]
+			if s.crowd.orgs > 1 && shape == "bytes" {
+				continue // It has no better claim than each organisation of the crowd, so it may take long.
+			}
+			it := s.made.of(fmt.Sprintf("org%d/admins/key", i), shape)
 			s.probes[i] = &probe{Item: it, at: s.anyHonest(), since: s.now}
 			s.accept(s.probes[i].at, it)
 		}
@@ -248,6 +267,9 @@ func (s *simulation) tick(m *simMember) {
 	review := m.backlog.Review(now)
 	m.stale = review.Stale
 	if review.Overdue != nil && m.requests.Ask(m.name, now) {
+		if len(s.names) > 1 {
+			m.queue.Urge(m.name, *review.Overdue)
+		}
 		for _, to := range s.honest {
 			s.request(to, m.name, now, review.Overdue)
 		}
@@ -268,6 +290,7 @@ func (s *simulation) request(m *simMember, signer string, date time.Time, tx *It
 		return
 	}
 	if tx != nil {
+		m.queue.Urge(signer, *tx)
 		s.accept(m, *tx)
 	}
 	for _, to := range s.honest {
@@ -401,7 +424,7 @@ func (s *simulation) check(seed uint64, within time.Duration) {
 				seed, p.Sender, waited, s.tactics, s.floods, s.vendor.trick)
 		case waited > time.Minute+time.Second && !p.at.stale:
 			s.t.Fatalf("seed %d: %v has waited for %v, and statuses are still fresh", seed, p.Sender, waited)
-		case p.passed > fewBlocks:
+		case p.passed > fewBlocks+2*s.crowd.orgs:
 			s.t.Fatalf("seed %d: the leader has put %v off for %d blocks, during %v",
 				seed, p.Sender, p.passed, s.floods)
 		}

@@ -66,6 +66,14 @@ type Queue struct {
 	carried *flow  // the transaction that did not fit into the last block; its sender has paid for it
 	events  uint64 // counts arrivals and extra turns, and so dates them
 	blocks  uint64 // how many blocks in a row have left transactions behind
+
+	urged []urged // at most one for each member, in the order in which the members get their turns
+}
+
+// An urged is the transaction with which a member has last asked for another leader.
+type urged struct {
+	member string
+	item   Item
 }
 
 // A flow is a node of the queue's tree: the root, an organisation, an account, a key or a transaction.
@@ -113,7 +121,21 @@ func (q *Queue) Remove(id ledger.Hash) {
 	q.remove(id)
 }
 
-// Clear removes all transactions.
+// Urge records the transaction with which a member has asked for another leader, in place of that member's previous
+// one. [Queue.Take] gives it a turn however many accounts are waiting, and even if it has been evicted.
+func (q *Queue) Urge(member string, it Item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i, u := range q.urged {
+		if u.member == member {
+			q.urged[i].item = it
+			return
+		}
+	}
+	q.urged = append(q.urged, urged{member, it})
+}
+
+// Clear removes all transactions. The members' requests stay, because they are meant for any leader.
 func (q *Queue) Clear() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

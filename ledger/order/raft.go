@@ -297,6 +297,9 @@ func (r *Raft) Submit(ctx context.Context, tx Item) error {
 	return r.Forwarded(tx)
 }
 
+// Urge passes a checked transaction to [Queue.Urge]. A follower records it too, because it may be the next leader.
+func (r *Raft) Urge(member string, tx Item) { r.queue.Urge(member, tx) }
+
 // Forwarded queues a transaction that the caller has checked. It returns ErrBusy if this member is not the leader, or
 // if the queue is full and the transaction belongs to its largest sender.
 func (r *Raft) Forwarded(tx Item) error {

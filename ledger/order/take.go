@@ -46,14 +46,20 @@ type Source func(Check) ([]Item, error)
 // blocks.
 //
 // While transactions are left behind, every fourth block begins with an extra turn for the valid transaction that has
-// waited longest. Nothing that arrives later can overtake it, and nothing in its block can make it invalid.
+// waited longest. Nothing that arrives later can overtake it, and nothing in its block can make it invalid. Halfway
+// between two such blocks, one of the transactions from [Queue.Urge] gets a turn of the same kind.
 func (q *Queue) Take(check Check) ([]Item, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := &filling{queue: q, check: check, orgs: map[string]uint64{}, accounts: map[Sender]uint64{}}
 	q.blocks++
-	if q.blocks%extraTurnEvery == 0 {
+	switch q.blocks % extraTurnEvery {
+	case 0:
 		if err := b.giveExtraTurn(); err != nil {
+			return nil, err
+		}
+	case extraTurnEvery / 2:
+		if err := b.giveUrgedTurn(); err != nil {
 			return nil, err
 		}
 	}
@@ -103,6 +109,27 @@ func (b *filling) giveExtraTurn() error {
 			b.add(leaf.item)
 			return nil
 		}
+	}
+	return nil
+}
+
+// giveUrgedTurn adds the first valid transaction that a member has urged. It checks at most one for each member, so the
+// limits on invalid transactions need not apply.
+func (b *filling) giveUrgedTurn() error {
+	q := b.queue
+	for left := len(q.urged); left > 0 && len(q.urged) > 0; left-- {
+		it := q.urged[0].item
+		q.urged = slices.Delete(q.urged, 0, 1)
+		sender, err := b.checkUnlocked(it)
+		if errors.Is(err, ErrExpired) || errors.Is(err, ErrInvalid) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		it.Sender = sender
+		b.add(&it)
+		return nil
 	}
 	return nil
 }
