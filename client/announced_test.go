@@ -183,6 +183,7 @@ func classes(t *testing.T, n *devnettest.Net, d devnettest.Device) map[string]ro
 		"Registry.Organisation":    is(verified, "acme-cells"),
 		"Registry.OrganisationOf":  is(verified, device.Owner),
 		"Registry.Organisations":   is(configuredOnly),
+		"Registry.RolesOfCA":       is(indirect),
 	}
 }
 
@@ -299,4 +300,20 @@ func invoke(t *testing.T, n *devnettest.Net, c *client.Client, name string, args
 	}
 	err, _ := last.Interface().(error)
 	return err
+}
+
+func TestAnnouncedNodeCannotHideTheRolesOfACA(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-1", devnettest.NewKey(t).Public(), "")
+	ca := testkit.Must(n.Client.Registry().Authorities(t.Context()))[0].ID
+	want := testkit.Must(n.Client.Registry().RolesOfCA(t.Context(), ca))
+	c := n.AtLiar(t, record.KindOrg, func(value []byte) []byte {
+		var org record.Org
+		testkit.Check(t, ledger.Decode(value, &org))
+		org.Roles = 0
+		return ledger.Encode(org)
+	})
+	if got, err := c.Registry().RolesOfCA(t.Context(), ca); got != want || want == 0 {
+		t.Errorf("the roles are %b, want %b: %v", got, want, err)
+	}
 }

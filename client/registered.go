@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 
@@ -210,6 +211,36 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 		}
 		return out, nil
 	})
+}
+
+// RolesOfCA returns the roles of the organisation that has registered the CA certificate with a SHA-256 hash, or
+// [ledger.ErrNotFound]. If no configured node answers, the result includes the verified roles with which the
+// organisation was registered. An announced node can then hide only a role that a later vote has added.
+func (reg Registry) RolesOfCA(ctx context.Context, id ledger.Hash) (uint64, error) {
+	endorser, err := reg.EndorsingCA(ctx, id)
+	if err == nil {
+		return endorser.Organisation.Roles, nil
+	}
+	if !errors.Is(err, ErrNoNode) {
+		return 0, err
+	}
+	all, err := reg.Authorities(ctx)
+	if err != nil {
+		return 0, err
+	}
+	i := slices.IndexFunc(all, func(a Authority) bool { return a.ID == id })
+	if i < 0 {
+		return 0, ledger.ErrNotFound
+	}
+	first, err := reg.OrganisationOf(ctx, all[i].Owner)
+	if err != nil {
+		return 0, err
+	}
+	var reported record.Org
+	if err := reg.record(WithAnnounced(ctx), record.KindOrg, first.ID[:], &reported); err != nil {
+		return 0, err
+	}
+	return first.Roles | reported.Roles, nil
 }
 
 // walk calls f for each record of a kind whose keys are ids. The records are unverified.

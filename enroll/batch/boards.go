@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -173,13 +174,15 @@ func (b *Boards) add(next board) {
 }
 
 func (b *Boards) registration(ctx context.Context, issuer []byte) (record.CA, error) {
-	ctx = client.WithAnnounced(ctx) // Add does not rely on the record.
 	registration, known := b.cas[string(issuer)]
 	if known {
 		return registration, nil
 	}
 	err := b.client.Retry(ctx, func() (err error) {
 		registration, err = (&slice{CA: issuer}).registration(ctx, b.client)
+		if errors.Is(err, client.ErrNoNode) {
+			registration, err = verifiedRegistration(ctx, b.client, issuer)
+		}
 		return err
 	})
 	if err != nil {
@@ -187,6 +190,21 @@ func (b *Boards) registration(ctx context.Context, issuer []byte) (record.CA, er
 	}
 	b.cas[string(issuer)] = registration
 	return registration, nil
+}
+
+// verifiedRegistration returns a registration of a CA that its admins have signed, or the zero record if the nodes show
+// none. It may ask an announced node, which must not be able to invent the serials by which a recall selects boards.
+func verifiedRegistration(ctx context.Context, c *client.Client, issuer []byte) (record.CA, error) {
+	all, err := c.Registry().Authorities(ctx)
+	if err != nil {
+		return record.CA{}, err
+	}
+	for _, a := range all {
+		if a.ID == ledger.Sum(issuer) {
+			return a.CA, nil
+		}
+	}
+	return record.CA{}, nil
 }
 
 // RemovedPath returns the file in dir in which [KeepRemoved] keeps the certificate of a board.

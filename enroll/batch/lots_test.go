@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -284,6 +285,24 @@ func TestSubjectsThatHideTheDevice(t *testing.T) {
 	got.expect(t, "ACME-SCRAP accepted", "ACME-SCRAP duplicate-key", "ACME-SCRAP duplicate-key")
 	testkit.Must(withOneKey("ACME-1").Review(t.Context(), x.Net.Client, got.add))
 	got.expect(t, "ACME-1 accepted")
+
+	// Without its identifier, the CA's devices would all seem to be the one device ACME-SCRAP.
+	x.Submitter.Client = x.AtLiar(t, record.KindCA, func(value []byte) []byte {
+		var registration record.CA
+		testkit.Check(t, ledger.Decode(value, &registration))
+		registration.Identifier = ledger.Identifier{}
+		return ledger.Encode(registration)
+	})
+	testkit.Must(x.Submit(t.Context(), withOneKey("ACME-4"), x.receipts+"3", got.add))
+	got.expect(t, "ACME-SCRAP accepted")
+	_, err := x.Submit(t.Context(), withOneKey("ACME-5", "ACME-6"), x.receipts+"4", got.add)
+	if !errors.Is(err, client.ErrNoNode) {
+		t.Errorf("an announced node has decided whether a key is repeated: %v", err)
+	}
+	got.expect(t)
+	if err := NewBoards(x.Submitter.Client, line.Owner, nil).AddFile(t.Context(), withOneKey("ACME-7")); err == nil {
+		t.Error("an announced node has chosen the serials for a recall")
+	}
 }
 
 func TestReviewOfSoldDevices(t *testing.T) {

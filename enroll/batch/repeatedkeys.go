@@ -3,6 +3,7 @@ package batch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"runtime"
@@ -23,6 +24,9 @@ const keysPerPass = 1 << 21
 // repeatedKeys reports for each item whether an item with another serial has the same key. It divides the keys by their
 // hash into groups of about perPass, and reads the file once for each group. Unless c is nil, it compares the serials
 // that the CAs' registrations derive, because devices may share a subject.
+//
+// An announced node could show an older registration, under which two devices look like one. So without a configured
+// node, repeatedKeys fails if a CA-issued certificate shares its key with any other certificate.
 func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) ([]bool, error) {
 	type use struct {
 		key          uint64
@@ -30,7 +34,8 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 	}
 	repeated, seed, passes := make([]bool, f.count), maphash.MakeSeed(), uint64(f.count/perPass+1)
 	uses, passOf := make([]use, 0, min(f.count, perPass)), make([]uint32, f.count)
-	var cas sync.Map // from a CA's certificate to its record.CA
+	var cas sync.Map // from a CA's certificate to its *record.CA, which is nil if no configured node has answered
+	var unanswered atomic.Pointer[error]
 	var mislabelled atomic.Bool
 	// Equal keys have equal hashes, so they meet in the same pass. passOf starts as zero for every item, and has the
 	// item's real pass once the first pass has parsed it. Workers write it for different items.
@@ -41,9 +46,16 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 				return nil, err
 			}
 			known, ok := cas.Load(string(s.CA))
-			ca, _ := known.(record.CA)
-			if c != nil && !ok {
-				if ca, err = s.registration(client.WithAnnounced(ctx), c); err != nil {
+			ca, _ := known.(*record.CA)
+			if !ok {
+				ca = new(record.CA)
+				if c != nil {
+					*ca, err = s.registration(ctx, c)
+				}
+				if errors.Is(err, client.ErrNoNode) {
+					unanswered.Store(new(err))
+					ca = nil
+				} else if err != nil {
 					return nil, err
 				}
 				cas.Store(string(s.CA), ca)
@@ -61,7 +73,12 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 					mislabelled.Store(true)
 				}
 				if passOf[p.first+i] = uint32(key % passes); passOf[p.first+i] == pass {
-					serial, _ := ca.Identifier.Serial(cert, ca.Key)
+					var serial string
+					if ca == nil {
+						serial = string(cert.TBSHash[:])
+					} else {
+						serial, _ = ca.Identifier.Serial(cert, ca.Key)
+					}
 					found = append(found,
 						use{key, uint32(maphash.String(seed, label+"\x00"+serial)), uint32(p.first + i)})
 				}
@@ -87,6 +104,9 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 				repeated[u.item] = uses[first].serial != uses[end-1].serial
 			}
 		}
+	}
+	if err := unanswered.Load(); err != nil && slices.Contains(repeated, true) {
+		return nil, fmt.Errorf("checking whether certificates with the same key belong to one device: %w", *err)
 	}
 	f.labelled.Store(!mislabelled.Load())
 	return repeated, nil

@@ -225,7 +225,7 @@ func (u *upload) trySlice(ctx context.Context, p extent) ([]checked, error) {
 	if err != nil {
 		return nil, err
 	}
-	ca, err := part.registration(client.WithAnnounced(ctx), u.Client)
+	ca, err := part.registration(client.WithAnnounced(ctx), u.Client) // It only affects the forecast.
 	if err != nil {
 		return nil, err
 	}

@@ -90,13 +90,12 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 	if err != nil {
 		return err
 	}
-	// This only catches a mistaken command line. The CRL's entries are verified.
-	switch registered, err := nodes.Registry().EndorsingCA(client.WithAnnounced(ctx), ledger.Sum(issuer.Raw)); {
+	switch roles, err := nodes.Registry().RolesOfCA(ctx, ledger.Sum(issuer.Raw)); {
 	case errors.Is(err, ledger.ErrNotFound):
 		return reason.New(reason.CANotUsable, "%s is not registered; run quorate org ca register first", file)
 	case err != nil:
 		return err
-	case registered.Organisation.Roles&ledger.RoleOperator != 0 && !c.force:
+	case roles&ledger.RoleOperator != 0 && !c.force:
 		return reason.New(reason.CANotUsable, "%s belongs to an operator, and this CRL would lack the revocations of certificates that its service has imported; fetch %s/all.crl from the service, or use --force if the CA has no imports", file, ca.CRLPath(issuer))
 	}
 	state, err := c.readState(ctx, nodes, issuer)
