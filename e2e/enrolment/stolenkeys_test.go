@@ -137,12 +137,10 @@ func TestStolenKeysGuide(t *testing.T) {
 	nameKey("line.pub")
 	take("11.", `index \d+\n\d+$`) // The line key has submitted one certificate of the CA.
 	take("12.")
-	take("13.")
-	take("14.")
 	service.stop()
 	serve()
 	s.eventually("quorate contract get endpoints corp > got; ! grep swapped got", "")
-	take("15.", "(?m)^corp_thief$", "(?m)^person/[0-9a-f]{32}$", "name=Erin")
+	take("13.", "(?m)^corp_thief$", "(?m)^person/[0-9a-f]{32}$", "name=Erin")
 	s.run("quorate contract query apps apps > got; ! grep corp_thief got")
 	s.run("quorate contract get persons person/$FALSE_PERSON", "erased")
 
@@ -155,6 +153,8 @@ func TestStolenKeysGuide(t *testing.T) {
 	s.eventually("quorate person resume id:E-1", "name=Erin")
 
 	s.run("quorate contract get endpoints corp > got; ! grep added got")
+	take("14.")
+	take("15.")
 	take("16.")
 	take("17.", "Issuing CA 2", "001-02 +active")
 	take("18.")

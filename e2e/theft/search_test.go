@@ -258,15 +258,19 @@ func (w *world) checkLeftovers() {
 			w.fail("the thief's %T at %d still counts", d.args, d.index)
 		}
 	}
-	for _, key := range w.endpoints().Keys {
-		if key["x"] == "thief" || slices.Contains(th.keys[tokenKeys], key["x"]) {
-			w.fail("the thief has the token key %s", key["kid"])
-		}
-	}
+	w.checkTokenKeys()
 	listed := slices.Concat(w.log.State.Channel().MemberSet, ledger.Encode(w.organisation(owner)))
 	for _, key := range slices.Concat(th.keys[nodeKeys], th.keys[oneAdminKey]) {
 		if bytes.Contains(listed, w.c.SPKI(key)) {
 			w.fail("the ledger still lists %s", key)
+		}
+	}
+}
+
+func (w *world) checkTokenKeys() {
+	for _, key := range w.endpoints().Keys {
+		if key["x"] == "thief" || slices.Contains(w.thief.keys[tokenKeys], key["x"]) {
+			w.fail("the thief has the token key %s", key["kid"])
 		}
 	}
 }

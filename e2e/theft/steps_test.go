@@ -28,7 +28,7 @@ func steps() map[string]func(*world) {
 		"Withdraw roles":                      (*world).withdrawRoles,
 		"Return devices":                      (*world).returnDevices,
 		"Revoke devices":                      (*world).revokeDevices,
-		"Reactivate the organisation":         func(w *world) { w.setState(owner, ledger.OrgActive) },
+		"Reactivate the organisation":         (*world).reactivate,
 		"Register a line key":                 (*world).registerLineKey,
 		"Register a service key":              (*world).registerServiceKey,
 		"Repair token keys, apps and persons": (*world).replaceTokenKeys,
@@ -50,6 +50,9 @@ func (w *world) suspendOrganisation() {
 	for _, from := range w.indexes() {
 		w.vote(0, w.bulkRevoke(ledger.ScopeOrganisation, owner, from))
 		w.checkAnchors(owner)
+	}
+	if w.submit(w.thief.anyKey(adminKeys), w.registerKey(owner, w.newKey("thief"), serviceRights)).Code.OK() {
+		w.fail("the thief has registered a key after the suspension")
 	}
 }
 
@@ -190,6 +193,15 @@ func (w *world) revokeDevices() {
 	for _, d := range devices {
 		w.must(w.admins, ledgertest.Change(w.change(d, ledger.Revoke, ledger.ScopeKey)), reason.AlreadyRevoked)
 	}
+}
+
+// reactivate makes the others trust the owner's records again, so the thief must have no key in them by now.
+func (w *world) reactivate() {
+	if w.submit(w.service, w.foreign(owner, w.newKey(partner))).Code.OK() {
+		w.fail("a suspended operator has published a device")
+	}
+	w.setState(owner, ledger.OrgActive)
+	w.checkTokenKeys()
 }
 
 func (w *world) registerLineKey() {

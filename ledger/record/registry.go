@@ -14,6 +14,10 @@ type Org struct {
 
 	State           ledger.OrgState  `cbor:"22,keyasint,omitempty"`
 	BulkRevocations []BulkRevocation `cbor:"23,keyasint,omitempty"` // bulk revocations, oldest first
+
+	// Repairing is set while the organisation is suspended, once the members have replaced its admins after all its
+	// other keys were disabled. It can then remove a thief's token keys before anybody trusts it again.
+	Repairing bool `cbor:"24,keyasint,omitempty"`
 }
 
 // A GrantedNamespace is a granted namespace.
@@ -136,14 +140,19 @@ type ReaderKey struct {
 
 // ReadReader returns the key with an id if it may read a private channel, and nil otherwise. An active organisation
 // reads with its admin keys, its valid service keys with RightRead, and its governance key in the current member set.
+// One that is repairing reads with the first two kinds, which are all new.
 func ReadReader(get Getter, id ledger.Hash, now ledger.Millis) (*ReaderKey, error) {
 	var k RegisteredKey
 	var owner Org
 	if found, err := get.Into(KindRegistry, id[:], &k); !found {
 		return nil, err
 	}
-	if found, err := get.Into(KindOrg, k.Owner[:], &owner); !found || owner.State != ledger.OrgActive {
+	if found, err := get.Into(KindOrg, k.Owner[:], &owner); !found {
 		return nil, err
+	}
+	repairs := owner.Repairing && k.Role != KeyRoleGovernance
+	if owner.State != ledger.OrgActive && !repairs {
+		return nil, nil
 	}
 	reads := k.Role == KeyRoleAdmin ||
 		k.Line != nil && k.Line.Rights&ledger.RightRead != 0 && k.Line.InForce(now) && !k.Countersigned(&owner)

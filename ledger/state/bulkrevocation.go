@@ -314,6 +314,9 @@ func (f *applier) recordBulkRevocation(c *ledger.BulkRevocation, revocation reco
 		if rec.State == ledger.OrgActive {
 			rec.State = ledger.OrgSuspended
 		}
+		if revocation.Authority == ledger.ByQuorum {
+			rec.Repairing = false // The new admin keys may have been stolen too.
+		}
 		f.putOrganisation(id, &rec)
 		return nil
 	}

@@ -33,7 +33,7 @@ func (s *State) checkPayer(tx *ledger.Tx, bodies [][]byte, now ledger.Millis) (*
 		refusal := s.registry.usableService(tx.Signers[0], k.Owner, now)
 		onlySuspended := refusal != nil && refusal.Code == reason.OrganisationState &&
 			s.registry.orgs[k.Owner].State == ledger.OrgSuspended
-		if refusal != nil && !(onlySuspended && suspendsLink(bodies)) {
+		if refusal != nil && !(onlySuspended && callsWhileSuspended(s.registry.orgs[k.Owner], bodies)) {
 			return refusal, nil
 		}
 	}
@@ -44,19 +44,35 @@ func (s *State) checkPayer(tx *ledger.Tx, bodies [][]byte, now ledger.Millis) (*
 	return nil, err
 }
 
-// suspendsLink reports whether a transaction only suspends a slice link. That is the one call that a suspended
-// organisation may make, because its links go on carrying traffic. An auditor lacks the body of a refused operation,
-// so a missing body counts too.
-func suspendsLink(bodies [][]byte) bool {
-	if len(bodies) != 1 {
+// callsWhileSuspended reports whether a suspended organisation may submit a transaction's calls. It may suspend a slice
+// link, because its links go on carrying traffic. While it is repairing, it may also call the standard contracts in
+// which a thief can have left keys, apps and persons. An auditor lacks the body of a refused operation, so a missing
+// body counts too.
+func callsWhileSuspended(o *record.Org, bodies [][]byte) bool {
+	if len(bodies) != 1 && !o.Repairing {
 		return false
 	}
-	if bodies[0] == nil {
-		return true
+	for _, body := range bodies {
+		if body == nil {
+			continue
+		}
+		_, args, _ := ledger.ParseBody(body) // A body that does not parse is no call.
+		c, ok := args.(*ledger.Call)
+		if !ok {
+			return false
+		}
+		var allowed bool
+		switch c.Contract {
+		case "slicing":
+			allowed = c.Command == "suspend"
+		case "apps", "audit", "consent", "credentials", "endpoints", "match", "numbers", "persons", "sealed-values":
+			allowed = o.Repairing
+		}
+		if !allowed {
+			return false
+		}
 	}
-	_, args, _ := ledger.ParseBody(bodies[0]) // A body that does not parse is no call.
-	c, ok := args.(*ledger.Call)
-	return ok && c.Contract == "slicing" && c.Command == "suspend"
+	return true
 }
 
 // workAccount returns the key of the usage record that pays for a transaction whose signer is k. A governance key has
@@ -83,6 +99,12 @@ func (r *registry) usableService(id ledger.Hash, owner ledger.OrgID, now ledger.
 func (r *registry) active(org ledger.OrgID) bool {
 	o := r.orgs[org]
 	return o != nil && o.State == ledger.OrgActive
+}
+
+// mayGrant reports whether an organisation may register line and service keys, and give roles and call rights.
+func (r *registry) mayGrant(org ledger.OrgID) bool {
+	o := r.orgs[org]
+	return o != nil && (o.State == ledger.OrgActive || o.Repairing)
 }
 
 // chargeWork adds the work that a transaction declares to its account's daily count.

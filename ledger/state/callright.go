@@ -46,7 +46,7 @@ func validateCallRight(val *validator, op *operation, c *ledger.CallRightChange)
 		return refuse(reason.New(reason.NotACaller, "")), nil
 	case !s.registry.enoughAdmins(k.Owner, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
-	case !c.Remove && !s.registry.active(k.Owner):
+	case !c.Remove && !s.registry.mayGrant(k.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	e.Owner, e.Authority = new(k.Owner), ledger.ByOwner

@@ -284,6 +284,12 @@ func enactOrganisationChange(e *enactment, c *ledger.OrganisationChange) (*reaso
 func (f *applier) changeOrganisation(c *ledger.OrganisationChange, by provenance) {
 	old := f.st.registry.orgs[c.Organisation]
 	next := changed(old, c)
+	switch {
+	case next.State != ledger.OrgSuspended:
+		next.Repairing = false
+	case c.Admins != nil && len(old.BulkRevocations) > 0 && !f.st.registry.hasRecovered(c.Organisation):
+		next.Repairing = true // Only a vote changes the admins of a suspended organisation.
+	}
 	if c.Admins != nil {
 		for _, spki := range old.AdminKeys {
 			k := *f.st.registry.keys[ledger.Sum(spki)] // another organisation may have taken an unproven key over

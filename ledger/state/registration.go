@@ -160,7 +160,7 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 		return reason.New(reason.LineKeyPossession, "")
 	case r.orgs[l.Owner] == nil:
 		return reason.New(reason.UnknownOrganisation, "the owner of the line key")
-	case r.orgs[l.Owner].State != ledger.OrgActive:
+	case !r.mayGrant(l.Owner):
 		return reason.New(reason.OrganisationState, "%s", r.orgs[l.Owner].Name)
 	case needsNamespace && len(l.Namespaces) == 0 || len(l.Namespaces) > 16 || len(l.Profiles) > 32 ||
 		len(l.Ranges) > 16:

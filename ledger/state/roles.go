@@ -22,7 +22,7 @@ func (h *host) Roles(id [32]byte, name, by string) (roles []contract.Role) {
 		return nil
 	}
 	org, o := h.st.registry.organisationNamed(by)
-	// A suspended organisation's roles count only for the key with which it suspends a link; see suspendsLink.
+	// A suspended organisation's roles count only for the key that submits the call; see callsWhileSuspended.
 	submits := len(h.signers) > 0 && h.signers[0].KeyID == id && h.signers[0].Organisation == by
 	if o == nil || !h.st.registry.active(org) && !submits {
 		return nil
@@ -184,7 +184,7 @@ func appointed(
 	registered := s.registry.provenKey(a.Key)
 	role := record.Appointment{Role: a.Role, Scope: a.Scope, Bare: k == nil && registered == nil && imported == nil}
 	switch {
-	case !s.registry.active(a.Organisation):
+	case !s.registry.mayGrant(a.Organisation):
 		return nil, reason.New(reason.OrganisationState, ""), nil
 	case !role.Bare && by != ledger.ByOwner:
 		return nil, reason.New(reason.NotAuthorised, "a service key can appoint only bare keys"), nil

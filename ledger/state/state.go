@@ -176,7 +176,7 @@ func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
 }
 
 // Entitled reports whether a key is registered and can be used in the next block. It is false for a line key that is
-// bulk-revoked or outside its validity period, and for any key of an inactive organisation.
+// bulk-revoked or outside its validity period, and for any key of an inactive organisation that is not repairing.
 // Almost all operations of such keys are refused, and no quota limits refusals.
 func (s *State) Entitled(id ledger.Hash) bool {
 	k := s.registry.signer(id)
@@ -186,7 +186,7 @@ func (s *State) Entitled(id ledger.Hash) bool {
 	if k.Role == record.KeyRoleGovernance {
 		return true
 	}
-	if o := s.registry.orgs[k.Owner]; o == nil || o.State != ledger.OrgActive {
+	if !s.registry.mayGrant(k.Owner) {
 		return false
 	}
 	// The next block's time is unknown, but it is later than the last block's.

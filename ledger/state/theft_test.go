@@ -93,31 +93,90 @@ command(resume)
 		key.Calls = []ledger.CallRight{{Contract: "slicing"}, {Contract: "other"}}
 		key.Roles = []ledger.InitialRole{{Contract: "slicing", Role: "link"}, {Contract: "other", Role: "link"}}
 	}, ledger.GenesisContract{Name: "slicing", Source: source}, ledger.GenesisContract{Name: "other", Source: source})
-	call := func(name, command string) []byte {
-		return ledger.EncodeBody(ledger.OpCall, ledger.Call{Contract: name, Command: command})
-	}
-	want := func(code reason.Code, signer string, bodies ...[]byte) {
-		t.Helper()
-		x.nonce++
-		e := x.block(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Work: 20_000}, bodies, signer))
-		if len(e.Refused) == 0 {
-			expect(t, e.Results[0].Verdicts[0], code)
-		} else if got := e.Refused[0].Why.Code; got != code {
-			t.Errorf("the transaction was refused with %s, want %s", got, code)
-		}
-	}
-	suspend := call("slicing", "suspend")
+	suspend := bareCall("slicing", "suspend")
 	setOperatorState(x, ledger.OrgSuspended)
-	want(reason.Accepted, serviceOne, suspend)
-	want(reason.OrganisationState, serviceOne, call("slicing", "resume"))
-	want(reason.OrganisationState, serviceOne, call("other", "suspend"))
-	want(reason.OrganisationState, serviceOne, suspend, call("slicing", "resume"))
+	wantCalls(x, reason.Accepted, serviceOne, suspend)
+	wantCalls(x, reason.OrganisationState, serviceOne, bareCall("slicing", "resume"))
+	wantCalls(x, reason.OrganisationState, serviceOne, bareCall("other", "suspend"))
+	wantCalls(x, reason.OrganisationState, serviceOne, suspend, bareCall("slicing", "resume"))
 	setOperatorState(x, ledger.OrgEnded)
-	want(reason.OrganisationState, serviceOne, suspend)
+	wantCalls(x, reason.OrganisationState, serviceOne, suspend)
 
 	two := x.org("op-two")
 	enacts(x, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: two[:]})
-	want(reason.ServiceKeyRevoked, "op-two/service", suspend)
+	wantCalls(x, reason.ServiceKeyRevoked, "op-two/service", suspend)
+}
+
+func bareCall(name, command string) []byte {
+	return ledger.EncodeBody(ledger.OpCall, ledger.Call{Contract: name, Command: command})
+}
+
+// wantCalls checks the result of a transaction's first call, or why the whole transaction is refused.
+func wantCalls(x *operatorChain, code reason.Code, signer string, bodies ...[]byte) {
+	x.t.Helper()
+	x.nonce++
+	e := x.block(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Work: 20_000}, bodies, signer))
+	if len(e.Refused) == 0 {
+		expect(x.t, e.Results[0].Verdicts[0], code)
+	} else if got := e.Refused[0].Why.Code; got != code {
+		x.t.Errorf("the transaction was refused with %s, want %s", got, code)
+	}
+}
+
+func TestRepairWhileSuspended(t *testing.T) {
+	source := []byte("def run():\n    pass\ncommand(run)\n")
+	names := []string{
+		"apps", "audit", "consent", "credentials", "endpoints", "match", "numbers", "persons", "sealed-values",
+	}
+	var contracts []ledger.GenesisContract
+	var rights []ledger.CallRight
+	for _, name := range append(names, "slicing") {
+		contracts = append(contracts, ledger.GenesisContract{Name: name, Source: source})
+		rights = append(rights, ledger.CallRight{Contract: name})
+	}
+	x := startOperators(t, nil, contracts...)
+	org := x.org("op-one")
+	revocation := ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: org[:]}
+	voteFor := func(admin string) {
+		enacts(x, ledger.OpOrganisationChange, ledger.OrganisationChange{
+			Organisation: org, Admins: []ledger.Admin{x.admin(org, admin)}, AdminM: 1,
+		})
+	}
+	register := func(key string) []byte {
+		service := lineOf(x.chain, org, key)
+		service.Rights = ledger.RightCall
+		service.Calls = rights
+		return ledger.EncodeBody(ledger.OpLineKey, service)
+	}
+	enacts(x, ledger.OpBulkRevocation, revocation)
+	x.wantResult(reason.OrganisationState, register("first"), one)
+	voteFor("ann")
+	x.wantAccepted(register("first"), "ann")
+	first := ledger.Sum(x.c.SPKI("first"))
+	role := ledger.Appoint{Contract: "apps", Organisation: org, Key: first, Role: "identity"}
+	x.wantAccepted(ledger.EncodeBody(ledger.OpAppoint, role), "ann")
+	for _, name := range names {
+		wantCalls(x, reason.Accepted, "first", bareCall(name, "run"))
+	}
+	repair := bareCall("endpoints", "run")
+	wantCalls(x, reason.Accepted, "first", repair, bareCall("apps", "run"))
+	wantCalls(x, reason.OrganisationState, "first", repair, bareCall("slicing", "run"))
+	wantCalls(x, reason.ServiceKeyRevoked, serviceOne, repair)
+
+	// The admins can repeat the revocation and go on. The members' revocation stops them.
+	x.wantAccepted(ledger.EncodeBody(ledger.OpBulkRevocation, revocation), "ann")
+	x.wantAccepted(register("second"), "ann")
+	enacts(x, ledger.OpBulkRevocation, revocation)
+	x.wantResult(reason.OrganisationState, register("third"), "ann")
+	voteFor("bob")
+	x.wantAccepted(register("third"), "bob")
+
+	// A later suspension without a revocation allows no repairs, even after another vote on admins.
+	setOperatorState(x, ledger.OrgActive)
+	setOperatorState(x, ledger.OrgSuspended)
+	voteFor("carol")
+	wantCalls(x, reason.OrganisationState, "third", repair)
+	x.wantResult(reason.OrganisationState, register("fourth"), "carol")
 }
 
 func TestSecondThiefCannotFailTheRevocation(t *testing.T) {
