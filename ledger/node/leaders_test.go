@@ -348,6 +348,43 @@ func TestFullLeaderKeepsAMembersOldest(t *testing.T) {
 	c.until("the leader has taken the transaction", taken.Load)
 }
 
+// TestRequestedTransactionGetsATurn has the members name the last of a key's transactions in their requests. Without a
+// turn of its own, it would follow all the others.
+func TestRequestedTransactionGetsATurn(t *testing.T) {
+	testtier.Soak(t)
+	var paused atomic.Bool
+	release := make(chan struct{})
+	c := newClusterWith(t, 2, func(c *nodetest.Cluster) {
+		c.Patience = time.Hour
+		c.Heartbeat = time.Second
+		c.Configure = func(_ string, cfg *node.Config) {
+			cfg.WithOrders(func(app order.App) order.App { return gatedLeader{app, &paused, release} })
+		}
+	})
+	paused.Store(true)
+	leader := c.leader()
+	var txs [][]byte
+	for nonce := range uint64(12) {
+		options := ledgertest.TxOptions{Nonce: nonce, Weight: ledger.MaxWeight}
+		txs = append(txs, c.C.Tx(c.Now(), options, [][]byte{{0}}, "acme-cells/line"))
+		testkit.Must(c.Node(leader).Hold(c.ctx, txs[nonce]))
+	}
+	for from, to := range map[string]string{"ca-a": "ca-b", "ca-b": "ca-a"} {
+		r := ledger.LeaderRequest{
+			Member: c.C.Set.ByName(from).Number, Time: ledger.MillisOf(c.Now()), Transaction: txs[11],
+		}
+		testkit.Check(t, r.Sign(c.C.Channel, c.C.Key(from+"/block")))
+		testkit.Check(t, c.Node(from).Post(c.ctx, to, node.PathLeaderRequest, ledger.Encode(r)))
+	}
+	close(release)
+	named := testkit.Must(c.Submit(c.ctx, leader, txs[11]))
+	older := testkit.Must(c.Submit(c.ctx, leader, txs[10]))
+	if named.LogIndex > older.LogIndex {
+		t.Errorf("the named transaction has the log index %d, and the one before it has %d",
+			named.LogIndex, older.LogIndex)
+	}
+}
+
 // forwarding notes that a leader has taken a forwarded transaction.
 type forwarding struct {
 	http.RoundTripper
