@@ -35,6 +35,7 @@ var digests = map[string]string{
 	"09-second-thief.zst":           "44ce7e4f0979835cfe51a162ad83efe28fd3df5942dddcaa13e0013709fffb0b",
 	"10-names-and-admins.zst":       "5185c311280212c303ed3d9fee3b73247125e3f0bf9dccb93f01457e5d368d62",
 	"11-repairs.zst":                "570750a43890c9998bfd796e45d902017f04b491c0c79ac9a1d8451fa86177d4",
+	"12-quorum-clock-reset.zst":     "8c99636f7e9dffa4fcf30ff379563fefdb65c9f664824027f8be3648b6189a7d",
 }
 
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
@@ -51,6 +52,7 @@ var charges = map[string]string{
 	"09-second-thief.zst":           "3ddb02bb26e52d7040c8aa3f78c985574296a539940c1e1d345f949dd138440b",
 	"10-names-and-admins.zst":       "70cc03a8e35d8a5946b5ab187029e5427d28e9b1ff928dc6c673cb5fd8231371",
 	"11-repairs.zst":                "93203b33ac6dd908d0c32e21008ee2c6c29325f8abd17b0f017dfd4b42518cbf",
+	"12-quorum-clock-reset.zst":     "448e2d0372dbdb34a48ad2dc3dcca22e5edf1511bfe41268ea6036e4a073ab68",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
