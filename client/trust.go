@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
@@ -108,7 +109,7 @@ func (c *Client) Verify(note []byte) (*tlog.Verified, error) {
 			}
 		case err == nil && known.set == m.Number && !known.over:
 			c.handover.CompareAndSwap(known, &handover{known.set, known.learned, true})
-		case err != nil && (known.set > m.Number || known.over || now.Sub(known.learned) >= handoverTime):
+		case err != nil && (known.set > m.Number || known.over || wallclock.Age(known.learned, now) >= handoverTime):
 			return nil, err
 		}
 		break

@@ -41,7 +41,8 @@ func newFailingTasks() *prometheus.GaugeVec {
 // sentence "cannot ...", as in "publish the status list".
 //
 // In the background work of a daemon, Every reports failures in the metric quorate_task_failing. It also ends a pause
-// once that has passed on the daemon's clock, because timers stand still while a machine is suspended.
+// once that has passed on the daemon's clock, because timers stand still while a machine is suspended. It does so
+// too if the clock is set back by as much, because the last step may have dated something ahead.
 //
 // A step also counts as failing while it has run for a minute without calling [Progress]. Every does not cancel it,
 // because it may rightly take long. The limits of its connections end a step that waits for a lost peer.
@@ -80,7 +81,7 @@ func Watch(ctx context.Context, log *slog.Logger, what string, interval time.Dur
 			retry = 0
 		}
 		for due := time.Since(began) + pause; ; {
-			left := due - max(time.Since(began), now().Sub(wall))
+			left := due - max(time.Since(began), now().Sub(wall).Abs())
 			if left <= 0 {
 				break
 			}

@@ -30,8 +30,12 @@ func (d *Daemon) Follows(v View) {
 		func() float64 { return float64(max(v.AsOf().Unix(), 0)) })
 }
 
-// CheckRecent returns an error if a view of the time asOf is too old for its daemon to be ready.
+// CheckRecent returns an error if a view of the time asOf is too old for its daemon to be ready. It also does so if
+// the view is so far ahead of the clock that the daemon cannot tell its age.
 func CheckRecent(asOf, now time.Time) error {
+	if ahead := asOf.Sub(now); ahead > MaxReadyAge {
+		return fmt.Errorf("the view of the ledger is dated %s ahead of this machine's clock", ahead.Round(time.Second))
+	}
 	if age := now.Sub(asOf); age >= MaxReadyAge {
 		return fmt.Errorf("the view of the ledger is %s old, and the limit for readiness is %s",
 			age.Round(time.Second), MaxReadyAge)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // Authenticate implements [Issuer].
@@ -202,6 +203,9 @@ func checkValidity(cert *x509.Certificate, now time.Time) error {
 }
 
 func (s *Service) checkAge(asOf time.Time) error {
+	if ahead := asOf.Sub(s.cfg.Now()); ahead > verify.MaxFuture {
+		return unavailable(fmt.Errorf("the nodes' newest proof is dated %s ahead of the clock", ahead.Round(time.Second)))
+	}
 	if age := s.cfg.Now().Sub(asOf); age > s.cfg.MaxAge {
 		return unavailable(fmt.Errorf("the nodes' newest proof is %s old", age.Round(time.Second)))
 	}

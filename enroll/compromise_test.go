@@ -356,4 +356,9 @@ func testLimits(f *fixture) {
 	f.issue(ofAccount("b"))
 	f.ahead.Add(int64(24 * time.Hour))
 	f.issue(ofAccount("a"))
+
+	// Requests that a wrong clock has dated far ahead do not count.
+	testkit.Must(f.cfg.DB.ExecContext(ctx, `UPDATE enroll_requests SET created = created + $1`,
+		(200 * 24 * time.Hour).Milliseconds()))
+	f.issue(ofAccount("a"))
 }

@@ -129,7 +129,7 @@ func (l lifespan) isDue(templateLife time.Duration, limits Limits, now time.Time
 	renewals := Limits{Renewals: max(limits.Renewals, 0)}.WithDefaults().Renewals
 	least := min(templateLife/dueParts, limitWindow/time.Duration(renewals))
 	pause := max(l.notAfter.Sub(l.created)/dueParts, least)
-	return now.Sub(l.created) >= min(pause, limitWindow)
+	return now.Sub(l.created).Abs() >= min(pause, limitWindow)
 }
 
 // recordOpenLimit makes a request that t has inserted count towards Limits.Open, if it does.
@@ -139,7 +139,8 @@ func (e *entry) recordOpenLimit(t *store.Tx) {
 	}
 }
 
-// checkRate counts the recent requests that meet a condition, in which $3 stands for value.
+// checkRate counts the recent requests that meet a condition, in which $3 stands for value. It ignores those that a
+// wrong clock has dated far ahead, which would otherwise count until their date has passed.
 func checkRate(t *store.Tx, where, value string, limit int, format string, now time.Time) error {
 	if limit < 0 {
 		return nil
@@ -147,9 +148,10 @@ func checkRate(t *store.Tx, where, value string, limit int, format string, now t
 	var count int
 	var oldest time.Time // as if each request counted for limitWindow
 	_, err := t.Row(`SELECT COUNT(*), COALESCE(MIN(CASE WHEN refusal = 0 THEN created ELSE created - $2 + $1 END), 0)
-		FROM enroll_requests WHERE `+where+` AND created > $1 AND (refusal = 0 OR created > $2)`,
-		[]any{now.Add(-limitWindow).UnixMilli(), now.Add(-refusalWindow).UnixMilli(), value}, &count,
-		store.Millis(&oldest))
+		FROM enroll_requests WHERE `+where+` AND created > $1 AND created < $4 AND (refusal = 0 OR created > $2)`,
+		[]any{now.Add(-limitWindow).UnixMilli(), now.Add(-refusalWindow).UnixMilli(), value,
+			now.Add(limitWindow).UnixMilli()},
+		&count, store.Millis(&oldest))
 	if err != nil || count < limit {
 		return unavailable(err)
 	}

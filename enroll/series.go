@@ -92,7 +92,7 @@ func (s Series) current(issued *Issued, outcome error) bool {
 	switch {
 	case outcome != nil && !refused:
 		return true
-	case s.Now.Sub(requested) > RepeatWindow:
+	case s.Now.Sub(requested).Abs() > RepeatWindow:
 		return false
 	case refused:
 		return !slices.Contains([]reason.Code{

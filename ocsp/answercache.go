@@ -50,7 +50,8 @@ func (k *cachedAnswer) certStatus() CertStatus {
 // thisUpdate is available, or if less than a third of its validity has passed. An entry that records only a log index
 // has a thisUpdate of 1970 and is never reusable.
 func (k *cachedAnswer) reusable(m snapshot, staleness time.Duration) bool {
-	return k.thisUpdate == m.fresh.Unix() || m.now.Sub(time.Unix(k.thisUpdate, 0)) < staleness/3
+	age := m.now.Sub(time.Unix(k.thisUpdate, 0)) // It is negative if the clock was set back.
+	return k.thisUpdate == m.fresh.Unix() || age >= 0 && age < staleness/3
 }
 
 // certKey is the cache key. It is the SHA-256 hash of the CertID exactly as the client encoded it, because the answer

@@ -264,8 +264,17 @@ func (m *Mirror) Once(name string, f func() error) error {
 	})
 }
 
+// errClockReset makes the follower start again, after the mirror has emptied itself.
+var errClockReset = errors.New("the ledger has reset its clock, so the mirror reads the log again")
+
 // Sync reads the log to its end once.
-func (m *Mirror) Sync(ctx context.Context) error { return m.follower.Sync(ctx) }
+func (m *Mirror) Sync(ctx context.Context) error {
+	err := m.follower.Sync(ctx)
+	if errors.Is(err, errClockReset) {
+		return m.follower.Sync(ctx)
+	}
+	return err
+}
 
 // Await returns as soon as the mirror covers size log entries; see [follow.Follower.Await].
 func (m *Mirror) Await(ctx context.Context, size uint64) error { return m.follower.Await(ctx, size) }
@@ -303,8 +312,7 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	}
 	if m.misdated(b) {
 		m.pruned = time.Time{}
-		return errors.Join(errors.New("the ledger has reset its clock, so the mirror reads the log again"),
-			m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync))
+		return errors.Join(errClockReset, m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync))
 	}
 	next := m.at
 	next.Origin, next.Size, next.Root = b.End.Origin, b.End.Size, b.End.Root

@@ -29,6 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -251,7 +252,7 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	}
 	// The client has followed a change by itself.
 	changed := k.client.Trust().Policy().Fingerprint() != old.Fingerprint()
-	if !changed && now.Sub(k.asked).Abs() < askInterval {
+	if !changed && wallclock.Age(k.asked, now) < askInterval {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

@@ -210,11 +210,13 @@ func (d *database) insertOrder(ctx context.Context, a *account, o *order) error 
 	return unavailable(err)
 }
 
-// openOrders counts an account's recent orders that have no certificate.
+// openOrders counts an account's recent orders that have no certificate. It ignores those that a wrong clock has dated
+// far ahead.
 func (d *database) openOrders(ctx context.Context, accountID string, now time.Time) (n int, err error) {
 	_, err = scanOne(d.reads.QueryRowContext(ctx,
 		`SELECT COUNT(*) FROM acme_orders WHERE account_id = $1 AND serial IS NULL
-		AND expires_at > $2`, accountID, now.Add(orderLifetime-openOrderWindow).UnixMilli()), &n)
+		AND expires_at > $2 AND expires_at < $3`, accountID, now.Add(orderLifetime-openOrderWindow).UnixMilli(),
+		now.Add(orderLifetime+openOrderWindow).UnixMilli()), &n)
 	return n, err
 }
 

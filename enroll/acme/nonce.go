@@ -100,7 +100,8 @@ func (s *Server) checkNonce(text string) (nonce, error) {
 			!hmac.Equal(raw[nonceBodySize:], macOf(key.secret, raw[:nonceBodySize])) {
 			continue
 		}
-		if created := time.UnixMilli(int64(binary.BigEndian.Uint64(raw))); s.now().Sub(created) > nonceLifetime {
+		created := time.UnixMilli(int64(binary.BigEndian.Uint64(raw)))
+		if s.now().Sub(created).Abs() > nonceLifetime {
 			return nonce{}, refuse(reason.RequestReplayed, "the nonce has expired")
 		}
 		return nonce{key, raw[:nonceBodySize]}, nil

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ocsp"
 )
@@ -49,7 +50,8 @@ type Responder struct {
 
 	mu          sync.Mutex
 	only, mixed http.Handler
-	renewAt     time.Time
+	term        wallclock.Term // until the next attempt to renew
+	notBefore   time.Time
 	notAfter    time.Time
 }
 
@@ -75,14 +77,14 @@ func (r *Responder) Handler(ctx context.Context, serials []*big.Int) (http.Handl
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.store.cfg.Now()
-	if r.cfg.Key != nil && !now.Before(r.renewAt) {
+	if r.cfg.Key != nil && r.term.Over(now) {
 		if err := r.renew(now); err != nil {
 			r.cfg.Logger.Error("cannot certify the OCSP responder for imported certificates", "error", err)
-			r.renewAt = now.Add(failurePause)
+			r.term = wallclock.Term{Start: now, Length: failurePause}
 		}
 	}
 	switch {
-	case !now.Before(r.notAfter):
+	case now.Before(r.notBefore), !now.Before(r.notAfter):
 		return nil, fmt.Errorf("the responder of %q has no valid certificate", r.cfg.CA.Subject)
 	case count < len(serials):
 		return r.mixed, nil
@@ -95,12 +97,14 @@ func (r *Responder) renew(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	notAfter := now.Add(responderValidity)
+	// Without a monotonic reading, these dates are compared by the wall clock.
+	notBefore := now.Round(0).Add(-responderBackdate)
+	notAfter := now.Round(0).Add(responderValidity)
 	if notAfter.After(r.cfg.CA.NotAfter) {
 		notAfter = r.cfg.CA.NotAfter
 	}
 	der, err := ocsp.DelegatedResponder(r.cfg.CA, r.cfg.Key, key.Public(), "OCSP responder for imported certificates",
-		now.Add(-responderBackdate), notAfter, rand.Reader)
+		notBefore, notAfter, rand.Reader)
 	if err != nil {
 		return err
 	}
@@ -121,7 +125,9 @@ func (r *Responder) renew(now time.Time) error {
 		}
 		handlers = append(handlers, handler)
 	}
-	r.only, r.mixed, r.renewAt, r.notAfter = handlers[0], handlers[1], now.Add(responderValidity/2), notAfter
+	r.only, r.mixed = handlers[0], handlers[1]
+	r.notBefore, r.notAfter = notBefore, notAfter
+	r.term = wallclock.Term{Start: now, Length: responderValidity / 2}
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 )
 
 const (
@@ -68,8 +69,8 @@ func (k *Keyring) RAs(ctx context.Context) ([]RA, error) {
 		return nil, err
 	}
 	i := slices.IndexFunc(ras, func(ra RA) bool {
-		return now.Before(ra.Certificate.NotBefore.Add(raValidity/2)) &&
-			ra.Certificate.CheckSignatureFrom(ca.Chain()[0]) == nil
+		firstHalf := wallclock.Term{Start: ra.Certificate.NotBefore, Length: raValidity / 2}
+		return !firstHalf.Over(now) && ra.Certificate.CheckSignatureFrom(ca.Chain()[0]) == nil
 	})
 	if i >= 0 {
 		ras[0], ras[i] = ras[i], ras[0]

@@ -9,6 +9,7 @@ package station
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"net"
 	"net/http"
@@ -81,6 +82,9 @@ func Start(cfg *Config, opts daemon.Options) (*Station, error) {
 	s.Go(func(ctx context.Context) { daemon.Every(ctx, s.Log, "close a batch", pollInterval, s.closeBatches) })
 	s.Go(func(ctx context.Context) { daemon.Every(ctx, s.Log, "upload a batch", pollInterval, s.uploadBatches) })
 	s.Go(func(ctx context.Context) { daemon.Every(ctx, s.Log, "remove old batches", time.Hour, s.removeOld) })
+	s.Go(func(ctx context.Context) {
+		daemon.Every(ctx, s.Log, "correct future dates", 5*time.Second, s.forgetMisdated)
+	})
 	d.Start()
 	return s, nil
 }
@@ -110,6 +114,25 @@ func (s *Station) open() (err error) {
 		s.confirmed.Store(confirmed)
 		return err
 	})
+}
+
+// forgetMisdated takes back the times of uploads that lie in the future, if the ledger now agrees with the station's
+// clock. Both clocks were ahead during those uploads, and checkClock would otherwise fail until their date.
+func (s *Station) forgetMisdated(ctx context.Context) error {
+	keeper := s.policy.Load()
+	if keeper == nil || s.checkClock(ctx) == nil {
+		return nil
+	}
+	now := s.Now()
+	if !trustpolicy.ConfirmsTime(ctx, keeper.Client(), now) {
+		return nil
+	}
+	_, err := s.writer.Exec(ctx, `UPDATE batches SET submitted = $1 WHERE submitted > $1`, now.UnixMilli())
+	if err != nil {
+		return fmt.Errorf("correcting the times of uploads: %w", err)
+	}
+	s.confirmed.Store(now.UnixMilli())
+	return nil
 }
 
 // checkClock fails if the clock is more than a day behind a time that the ledger has confirmed, as after the loss of

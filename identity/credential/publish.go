@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -42,7 +43,7 @@ type snapshot struct {
 func (i *Issuer) Run(ctx context.Context) {
 	var maintained time.Time
 	daemon.Every(ctx, i.cfg.Logger, "publish the status list", pollInterval, func(ctx context.Context) (err error) {
-		if now := i.cfg.Now(); now.Sub(maintained) >= purgeInterval {
+		if now := i.cfg.Now(); wallclock.Age(maintained, now) >= purgeInterval {
 			if err = i.maintain(ctx, now); err == nil {
 				maintained = now
 			}
@@ -139,7 +140,8 @@ func (i *Issuer) refresh(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s := i.current.Load(); s != nil && s.revoked == revoked && bytes.Equal(s.anchor.Keys, points) {
+	sameKey := func(a, b signingKey) bool { return bytes.Equal(a.point, b.point) && a.activeFrom.Equal(b.activeFrom) }
+	if s := i.current.Load(); s != nil && s.revoked == revoked && slices.EqualFunc(s.keys, keys, sameKey) {
 		return s, nil
 	}
 	list, revoked, err := i.readList(ctx)

@@ -82,7 +82,7 @@ func (h *handler) answer(ctx context.Context, method string, req request) (*answ
 		return nil, err
 	}
 	// Most clients do not check proofs, so a partitioned node must stop serving keys that may have been revoked.
-	if h.Now().Sub(head.Time) > DefaultMaxAge {
+	if h.Now().Sub(head.Time).Abs() > DefaultMaxAge {
 		return nil, reason.New(reason.Stale, "this node's newest checkpoint is from %s", formatTime(head.Time))
 	}
 	if a := h.cache.get(head.Size, req); a != nil {

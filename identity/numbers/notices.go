@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 )
 
 const (
@@ -67,7 +68,7 @@ type Copier struct {
 // Copy fetches the notices that are new. If there are many, or if it fails, the next call continues. A recipient that
 // does not answer withdraws nothing.
 func (s *Service) Copy(ctx context.Context, c *Copier) error {
-	if now := s.cfg.Now(); now.Sub(c.began) >= recopyInterval {
+	if now := s.cfg.Now(); wallclock.Age(c.began, now) >= recopyInterval {
 		var kept int
 		err := s.reads.QueryRowContext(ctx, `SELECT count(*) FROM number_notices WHERE recipient = $1`,
 			c.Recipient).Scan(&kept)

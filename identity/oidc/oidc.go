@@ -73,6 +73,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -309,7 +310,7 @@ func (p *Provider) Run(ctx context.Context) {
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)
 		tried()
-		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
+		if err == nil && wallclock.Age(swept, p.cfg.Now()) > time.Hour {
 			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.browsers.trim(ctx),
 				p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
 		}

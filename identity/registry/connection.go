@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
@@ -92,12 +93,13 @@ func New(cfg Config) *Connection {
 // Operator implements Ledger.
 func (c *Connection) Operator() string { return c.cfg.Operator }
 
-// Check returns reason.RegistryStale if the local copy is too old to be used.
+// Check returns reason.RegistryStale if the local copy is too old to be used, or so far ahead of the clock that its
+// age is unknown.
 func (c *Connection) Check() error {
 	switch asOf := c.cfg.Mirror.AsOf(); {
 	case asOf.IsZero():
 		return reason.New(reason.RegistryStale, "the log has not been read to its end yet")
-	case c.cfg.Now().Sub(asOf) > c.cfg.MaxAge:
+	case c.cfg.Now().Sub(asOf) > c.cfg.MaxAge, asOf.Sub(c.cfg.Now()) > verify.MaxFuture:
 		return reason.New(reason.RegistryStale, "it was last confirmed at %s", asOf.Format(time.RFC3339))
 	}
 	return nil

@@ -87,6 +87,9 @@ func (n *Nodes) Alive() bool {
 func (n *Nodes) Saw(asOf, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.newest.After(now.Add(maxLag)) { // The clock was set back, and every node would seem to be behind.
+		n.newest = time.Time{}
+	}
 	if asOf.After(n.newest) && !asOf.After(now.Add(maxLag)) {
 		n.newest = asOf
 	}

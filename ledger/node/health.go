@@ -112,6 +112,7 @@ func (d *driver) loopHealth() (h wire.Health) {
 	}
 	if problem := d.clockProblem(); problem != "" {
 		h.Error = problem
+		h.NeedsClockReset = len(d.roster.members().Members) == 1 // Nobody disputes the clock of a sole member.
 	}
 	if !d.maySign {
 		h.Error = d.peers.waitingForQuorum()

@@ -36,6 +36,9 @@ type Health struct {
 	PostQuantum PostQuantumHealth `json:"post_quantum"`
 	Replica     *ReplicaHealth    `json:"replica,omitempty"` // nil for a member
 
+	// NeedsClockReset is set if a sole member has signed with a time that is ahead of its clock. Error says so too.
+	NeedsClockReset bool `json:"-"`
+
 	// The code that starts the node sets these fields.
 	Starting bool `json:"starting,omitempty"` // the node does not serve clients yet
 	Readable bool `json:"readable"`           // the node's answers to readers are valid, even if it cannot write

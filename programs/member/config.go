@@ -356,6 +356,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		followers:    c.FollowersPerAddress,
 		NoConsole:    c.NoConsole,
 		logWaiting:   true,
+		configFile:   c.path,
 		seen:         seen,
 		setFile:      c.Data + SetSuffix,
 		MainNodes:    c.mainNodes,

@@ -105,6 +105,7 @@ func (r *responder) store(issuer, cert *x509.Certificate) error {
 		case err != nil: // There is no certificate yet.
 		case existing.Equal(cert):
 			return nil
+		case now.Before(existing.NotBefore): // The node has accepted it while its clock was ahead.
 		case existing.NotAfter.After(cert.NotAfter):
 			return reason.New(reason.DelegationEndsSooner, "the current certificate expires at %s",
 				existing.NotAfter.Format(time.RFC3339))
@@ -138,8 +139,8 @@ func issuerNamed(issuers []ocsp.Issuer, name string) int {
 }
 
 // delegated returns issuers together with the certificates that CAs have uploaded. If a CA has both kinds, the one that
-// expires later wins. Certificates for a previous responder key are skipped. An expired certificate is kept for
-// ocsp.MaxDelegation, so that the node keeps warning about it.
+// stays valid for longer wins. Certificates for a previous responder key are skipped. An expired certificate is kept
+// for ocsp.MaxDelegation, so that the node keeps warning about it.
 func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issuer {
 	issuers = slices.Clone(issuers)
 	spki, err := ca.SPKI(r.cfg.Keys.Responder.Public())
@@ -168,7 +169,7 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 		if i < 0 {
 			issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
 		} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil ||
-			existing.NotAfter.Before(cert.NotAfter) {
+			remainingValidity(existing, now) < remainingValidity(cert, now) {
 			issuers[i] = ocsp.Issuer{Certificate: d.CA, Responder: d.Responder}
 		}
 	}

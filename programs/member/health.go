@@ -7,10 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/peer"
@@ -152,11 +155,33 @@ func (s *nodeStatus) logWaiting(ctx context.Context) {
 		if err != nil || h.OK {
 			return
 		}
+		if h.NeedsClockReset {
+			continue // logClockReset has the whole command.
+		}
 		why := faultOf(h)
 		if why != last && (strings.Contains(why, "unreachable: ") || strings.Contains(why, "run quorate node ")) {
 			s.cfg.Log.Warn(why)
 			last = why
 		}
+	}
+}
+
+// logClockReset logs the command that a sole member needs each time that its clock turns out to have been ahead, until
+// ctx ends. The health report is public, so it cannot have the paths.
+func (s *nodeStatus) logClockReset(ctx context.Context) {
+	key := filepath.Join(filepath.Dir(s.cfg.configFile), "offline", "governance.key")
+	var logged bool
+	for daemon.Sleep(ctx, 2*time.Second) {
+		n := s.progress.Load().node
+		if n == nil {
+			continue
+		}
+		h, _ := n.Health(ctx) // A starting node returns its report together with an error.
+		if h.NeedsClockReset && !logged {
+			s.cfg.Log.Error(fmt.Sprintf("this node has signed with a clock that was ahead; if the clock is right now, stop the daemon and run quorate node reset-clock --config %s --signer %s",
+				input.Quote(s.cfg.configFile), input.Quote(key)))
+		}
+		logged = h.NeedsClockReset
 	}
 }
 

@@ -56,6 +56,7 @@ type MemberConfig struct {
 	hosts       []string          // for a private channel: see Config.URLs
 	replica     *replica          // nil for a member
 	logWaiting  bool              // log the members that the node is waiting for
+	configFile  string            // for the commands that the log names; may be empty
 	seen        node.Sighting     // see node.Config.Seen
 	setFile     string            // records the newest member set; may be empty
 	policyFile  string            // see Config.PolicyFiles; may be empty
@@ -134,6 +135,9 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 		m.capacity.LimitForwarding(r.forwards)
 		r.policy.Monitor(m.Daemon)
 		m.Daemon.Go(r.policy.Run)
+	}
+	if cfg.configFile != "" && cfg.replica == nil {
+		m.Daemon.Go(m.status.logClockReset)
 	}
 	m.Daemon.Start()
 	if cfg.logWaiting {

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/ocsp/ocsppath"
@@ -146,7 +147,7 @@ type loadedResponder struct {
 	*ocsp.Responder
 	own     []byte
 	issuers []ocsp.Issuer
-	until   time.Time
+	term    wallclock.Term
 }
 
 func newResponder(
@@ -184,7 +185,7 @@ func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 // refreshed returns the current responder. It first reloads the certificates if that is due.
 func (r *responder) refreshed() *loadedResponder {
 	current := r.current.Load()
-	if now := r.now(); now.After(current.until) && r.renewing.TryLock() {
+	if now := r.now(); current.term.Over(now) && r.renewing.TryLock() {
 		// The old responder serves other requests meanwhile, and stays if the reload fails.
 		next, err := r.renew(current, now)
 		if err != nil {
@@ -239,7 +240,7 @@ func (r *responder) warn(issuers []ocsp.Issuer, now time.Time) {
 // certificate is unusable, it still renews the node's own and keeps the CAs' previous ones.
 func (r *responder) renew(old *loadedResponder, now time.Time) (*loadedResponder, error) {
 	next := *old
-	next.until = now.Add(time.Hour)
+	next.term = wallclock.Term{Start: now, Length: time.Hour}
 	own, err := r.cfg.Certificate(now, r.cfg.Keys.Responder)
 	if err != nil {
 		return &next, err

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -26,7 +27,7 @@ const ownValidity = 24 * time.Hour
 var errNoSigner = reason.New(reason.CANotUsable, "no issuer is valid; see docs/guides/operator/issuers.md")
 
 // An ownCertificate is a certificate of this instance, whose key is only in memory. It is replaced, with a new key,
-// after half of its lifetime and when the issuers change.
+// after half of its lifetime, when the clock is set back to before its start, and when the issuers change.
 type ownCertificate struct {
 	purpose string // for messages
 	// sign returns a new key and its certificate. It runs while mu is held.
@@ -41,7 +42,7 @@ type ownCertificate struct {
 	current *keyAndChain
 	path    []*x509.Certificate // of the last attempt to sign
 	err     error               // of that attempt
-	renewAt time.Time
+	term    wallclock.Term      // until the next attempt
 }
 
 // A keyAndChain is a key with its certificates.
@@ -72,15 +73,16 @@ func (c *ownCertificate) get() (*keyAndChain, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, state := c.now(), c.issuers.State()
-	if path := c.paths(state); !now.Before(c.renewAt) || !slices.EqualFunc(path, c.path, (*x509.Certificate).Equal) {
-		c.path, c.renewAt = path, now.Add(ownValidity/2)
+	if path := c.paths(state); c.term.Over(now) || !slices.EqualFunc(path, c.path, (*x509.Certificate).Equal) {
+		c.path = path
+		c.term = wallclock.Term{Start: now, Length: ownValidity / 2}
 		switch c.err = c.renew(state); {
 		case c.err == nil:
 		case c.current == nil:
-			c.renewAt = now.Add(time.Second)
+			c.term.Length = time.Second
 		default:
 			c.log.Error("cannot renew a certificate; trying again in a minute", "purpose", c.purpose, "error", c.err)
-			c.renewAt = now.Add(time.Minute)
+			c.term.Length = time.Minute
 		}
 	}
 	if c.current == nil {
@@ -142,7 +144,7 @@ func (c *listenerCertificate) addHost(host string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !slices.Contains(c.hosts, host) {
-		c.hosts, c.current, c.renewAt = append(c.hosts, host), nil, time.Time{}
+		c.hosts, c.current, c.term = append(c.hosts, host), nil, wallclock.Term{}
 	}
 }
 

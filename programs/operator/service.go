@@ -135,6 +135,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 			s.deferToCurrentInstances(cfg.instanceName())
 		}
 	}
+	s.Go(s.correctDates)
 	// These listeners open last, so that no client sees a service with only some of its routes.
 	err = errors.Join(h.Listen(cfg.HTTPS, escapeOCSP(s.Env.HTTPS)), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP)))
 	if err != nil {

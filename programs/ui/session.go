@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -42,7 +43,7 @@ func matches(given, secret string) bool {
 func (s *session) exchange(token string, now time.Time) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !matches(token, s.token) || now.Sub(s.used) >= IdleLimit {
+	if !matches(token, s.token) || wallclock.Age(s.used, now) >= IdleLimit {
 		return ""
 	}
 	s.token, s.secret, s.used = "", rand.Text()+rand.Text(), now
@@ -53,7 +54,7 @@ func (s *session) exchange(token string, now time.Time) string {
 func (s *session) admit(secret string, use bool, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !matches(secret, s.secret) || now.Sub(s.used) >= IdleLimit {
+	if !matches(secret, s.secret) || wallclock.Age(s.used, now) >= IdleLimit {
 		return false
 	}
 	if use {
@@ -85,7 +86,7 @@ func (s *Server) Idle() bool {
 	busy, now := slices.ContainsFunc(s.jobs.all(), (*job).busy), s.cfg.Now()
 	s.session.mu.Lock()
 	defer s.session.mu.Unlock()
-	ended := now.Sub(s.session.used) >= IdleLimit
+	ended := wallclock.Age(s.session.used, now) >= IdleLimit
 	if busy && !ended {
 		s.session.used = now
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/internal/wallclock"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -192,7 +193,7 @@ func (s *Set) refresh(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 	state, now := s.State(), s.cfg.Now()
-	if state == nil || now.Sub(state.at).Abs() > time.Minute || !reflect.DeepEqual(issuers, s.issuers) ||
+	if state == nil || wallclock.Age(state.at, now) > time.Minute || !reflect.DeepEqual(issuers, s.issuers) ||
 		!reflect.DeepEqual(roots, s.roots) ||
 		slices.ContainsFunc(state.Issuers, func(i *Issuer) bool { return i.Err != nil && !i.retired }) {
 		if state, err = s.build(issuers, roots, now); err != nil {
@@ -214,7 +215,7 @@ func (s *Set) report(ctx context.Context, state *State, now time.Time) error {
 			own.openKeys += i.ID + " "
 		}
 	}
-	if own == s.reported && now.Sub(s.reportedAt).Abs() < reportInterval {
+	if own == s.reported && wallclock.Age(s.reportedAt, now) < reportInterval {
 		return nil
 	}
 	return store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
