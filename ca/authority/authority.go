@@ -120,7 +120,7 @@ type Authority struct {
 }
 
 // New returns an Authority. If the chain or the key is unfit, the error has the code reason.CANotUsable. A
-// chain that has expired is accepted, and signs nothing.
+// chain that has expired or is not yet valid is accepted, but signs only while it is valid.
 func New(cfg Config) (*Authority, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -129,7 +129,7 @@ func New(cfg Config) (*Authority, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	if err := CheckChain(cfg.Chain, cfg.Key.Public(), LastValid(cfg.Chain, cfg.Now())); err != nil {
+	if err := CheckChain(cfg.Chain, cfg.Key.Public(), NearestValid(cfg.Chain, cfg.Now())); err != nil {
 		return nil, err
 	}
 	a := &Authority{
@@ -273,6 +273,9 @@ func (a *Authority) SignListener(
 // setDates sets a certificate's validity. It ends no later than limit, unless that is zero.
 func (a *Authority) setDates(cert *x509.Certificate, validity time.Duration, limit time.Time) error {
 	now := a.cfg.Now()
+	if start := FirstValid(a.cfg.Chain, now); start.After(now) {
+		return reason.New(reason.CANotUsable, "the CA is not valid before %s", start.UTC().Format(time.RFC3339))
+	}
 	if !now.Before(a.notAfter) {
 		return reason.New(reason.CANotUsable, "the CA expired at %s", a.notAfter.UTC().Format(time.RFC3339))
 	}

@@ -228,6 +228,10 @@ func TestValidity(t *testing.T) {
 	clock = end
 	_, err := a.Sign(request(authority.Server, key))
 	wantCode(t, "expired CA", err, reason.CANotUsable)
+
+	clock = now.Add(-day)
+	_, err = testkit.Must(authority.New(cfg)).Sign(request(authority.Server, key))
+	wantCode(t, "future CA", err, reason.CANotUsable)
 }
 
 func TestDeviceNamesAreDistinct(t *testing.T) {

@@ -194,3 +194,18 @@ func LastValid(chain []*x509.Certificate, t time.Time) time.Time {
 	}
 	return t
 }
+
+// FirstValid returns t, or the latest start of a certificate in a chain if that is later.
+func FirstValid(chain []*x509.Certificate, t time.Time) time.Time {
+	for _, cert := range chain {
+		if cert.NotBefore.After(t) {
+			t = cert.NotBefore
+		}
+	}
+	return t
+}
+
+// NearestValid returns the time closest to t at which a whole chain is valid, if there is such a time.
+func NearestValid(chain []*x509.Certificate, t time.Time) time.Time {
+	return LastValid(chain, FirstValid(chain, t))
+}

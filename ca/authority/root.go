@@ -226,6 +226,9 @@ func (r Root) checkSigns(template *x509.Certificate, now time.Time) error {
 		return reason.New(reason.CANotUsable, "%q is not a CA that may sign certificates", root.Subject)
 	case !now.Before(root.NotAfter):
 		return reason.New(reason.CANotUsable, "%q expired at %s", root.Subject, root.NotAfter.Format(time.RFC3339))
+	case now.Before(root.NotBefore):
+		return reason.New(reason.CANotUsable, "%q is not valid before %s",
+			root.Subject, root.NotBefore.Format(time.RFC3339))
 	case template.MaxPathLenZero:
 		return CheckPathLength(root, 1)
 	}
@@ -271,6 +274,12 @@ func (r Root) SignCRL(previous *x509.RevocationList, revoke []*x509.Certificate,
 			list.Number.Add(previous.Number, big.NewInt(1))
 		}
 		list.RevokedCertificateEntries = slices.Clone(previous.RevokedCertificateEntries)
+	}
+	for i, entry := range list.RevokedCertificateEntries {
+		// A clock was ahead. Some clients would accept the certificate until that date.
+		if entry.RevocationTime.After(now) {
+			list.RevokedCertificateEntries[i].RevocationTime = list.ThisUpdate
+		}
 	}
 	for _, cert := range revoke {
 		if !Lists(list, cert.SerialNumber) {

@@ -44,6 +44,7 @@ func TestTryWithoutKey(t *testing.T) {
 		"pathlen:1":   {func(c *x509.Certificate) { c.MaxPathLen = 1 }, "", "pathlen:1"},
 		"pathlen:0":   {func(c *x509.Certificate) { c.MaxPathLen, c.MaxPathLenZero = 0, true }, "len:0", "len:0"},
 		"expired":     {func(c *x509.Certificate) { c.NotAfter = now.Add(-day) }, "expired", "expired"},
+		"future":      {func(c *x509.Certificate) { c.NotBefore = now.Add(day) }, "not valid before", "not valid before"},
 		"constrained": {func(c *x509.Certificate) { c.ExtraExtensions = []pkix.Extension{france} }, "constraints", ""},
 	} {
 		root := outsideRoot(c.change)
@@ -79,5 +80,18 @@ func TestSuccessorsKeepRestrictions(t *testing.T) {
 		!bytes.Equal(renewed.SubjectKeyId, []byte{1, 2, 3}) || !slices.Equal(renewed.PermittedDNSDomains, domains) {
 		t.Errorf("the renewed CA %s, with the key identifier %x, permits %q",
 			renewed.Subject, renewed.SubjectKeyId, renewed.PermittedDNSDomains)
+	}
+}
+
+func TestCRLAfterAClockThatWasAhead(t *testing.T) {
+	root := outsideRoot(func(*x509.Certificate) {})
+	issuer := testkit.Must(authority.NewIssuingCA(caConfig("CA", newKey(profile.P256), day), root.Certificate, root.Key))
+	ahead := testkit.Must(root.SignCRL(nil, []*x509.Certificate{issuer}, 2, now.Add(30*day), day))
+	next := testkit.Must(root.SignCRL(ahead, nil, 0, now, day))
+	if next.Number.Cmp(ahead.Number) <= 0 {
+		t.Errorf("the number %d follows %d", next.Number, ahead.Number)
+	}
+	if entry := next.RevokedCertificateEntries[0]; entry.RevocationTime.After(now) || entry.ReasonCode != 2 {
+		t.Errorf("the issuer is revoked from %v with reason %d", entry.RevocationTime, entry.ReasonCode)
 	}
 }

@@ -6,6 +6,7 @@ import "slices"
 var bugs = slices.Concat(
 	commitBugs, cosignBugs, orderBugs, queueBugs, nodeBugs, clockBugs,
 	wallClockBugs,
+	ownCABugs,
 	durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
 	cardBugs, gatewayBugs, loginBugs, silenceBugs, policyBugs,
 	answerBugs, historyBugs, theftBugs,

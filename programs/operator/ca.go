@@ -139,6 +139,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	listener.issuers = c.Set
 	c.Mount(s.Env.Admin)
 	s.Go(c.Run)
+	s.Go(c.adviseOnDates)
 	s.Warning("issuers", c.Check)
 	s.Warning("root_crl", func(context.Context) error { return c.State().CheckRootCRLs(cfg.HTTP.URL, s.Now()) })
 	s.checkKey("ca_signer", func() crypto.Signer {
@@ -366,21 +367,12 @@ func timestamp(env *component.Env, name, help string, get func() time.Time) {
 		func() float64 { return float64(max(get().Unix(), 0)) }))
 }
 
-// expiries lists what expires among the CAs. For the root in the service's folder, it adds the commands that renew
-// the CRL. The service cannot know where the files of another root are.
+// expiries lists what expires among the CAs, with the commands that renew a root's CRL.
 func (c *issuingCAs) expiries(context.Context) []daemon.Expiry {
 	items := c.State().Expiries()
-	file := c.cfg.Path("root.pem")
-	roots, err := input.ReadChain(file)
-	if err != nil {
-		return items
-	}
-	key := input.Quote(c.cfg.Path("offline/root.key"))
-	list := input.Quote(c.cfg.Path("offline/" + RootCRLName))
 	for i, item := range items {
-		if item.Kind == "root_crl" && item.Name == ca.ID(roots[0]) {
-			items[i].Repair = fmt.Sprintf("with the root's key and last CRL in offline/, run: quorate authority root crl --root %s --root-key %s %s && quorate authority root install %[3]s",
-				input.Quote(file), key, list)
+		if item.Kind == "root_crl" {
+			items[i].Repair = c.rootCRLRepair(item.Name)
 		}
 	}
 	return items

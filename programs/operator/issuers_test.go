@@ -35,6 +35,7 @@ import (
 // newIssuer generates a key in a service's directory, and returns a chain for it that lasts an hour.
 func newIssuer(cfg *operator.Config, key string, now time.Time) []*x509.Certificate {
 	root := testkit.Must(input.ReadChain(cfg.Path(installation.RootName)))[0]
+	root.NotBefore = time.Time{} // The root would refuse to sign at a time before its own start.
 	return []*x509.Certificate{
 		testkit.Must(authority.NewIssuingCA(authority.CAConfig{Key: testkit.Must(operator.EnsureKey(cfg.Path(key))),
 			CommonName: key, Organization: "Operator One", Now: now, Validity: time.Hour},

@@ -6,6 +6,7 @@ umask 077
 export SSL_CERT_FILE=$WORLD/roots.pem
 . "$TESTDATA/machines.sh"
 . "$TESTDATA/probes.sh"
+. "$TESTDATA/ownca.sh"
 
 # enter MACHINE moves this shell to a machine.
 enter() {

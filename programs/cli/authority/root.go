@@ -259,8 +259,8 @@ func newRootRotate() *cobra.Command {
 by which the two roots certify each other. Give all three to "quorate authority root install". The new key is
 generated unless it exists.
 
-A root that has expired, or has a path length below 2 as step-ca's has, cannot certify a successor. The command says so
-before it needs the key. With --force it then creates only the new root, which you must give to every client.`,
+A root that is not valid now, or has a path length below 2 as step-ca's has, cannot certify a successor. The command says
+so before it needs the key. With --force it then creates only the new root, which you must give to every client.`,
 		Example: `  quorate authority root rotate --root root.pem --root-key root.key \
     --http-url http://ca.op-one.example:8080 \
     --name "Root CA 2" root-2`,

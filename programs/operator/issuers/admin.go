@@ -42,7 +42,7 @@ type IssuerInfo struct {
 	ID      string `json:"id"`
 	Subject string `json:"subject"`
 	// State is "default", "staged" (never the default yet), "serving" (an earlier default), "revoked" (by its root's
-	// CRL), "expired" or "retired".
+	// CRL), "not-yet-valid", "expired" or "retired".
 	State    string    `json:"state"`
 	Root     string    `json:"root"` // the id of its root
 	NotAfter time.Time `json:"not_after"`
@@ -88,6 +88,8 @@ func (s *Set) outline(ctx context.Context, state *State, i *Issuer) (info Issuer
 		info.State = "retired"
 	case i.revoked:
 		info.State = "revoked"
+	case !i.Started(state.at):
+		info.State = "not-yet-valid"
 	case !i.current(state.at):
 		info.State = "expired"
 	case i == state.Issuers[0]:
@@ -111,7 +113,9 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 		fmt.Sprintf("%x", [32]byte(ledger.Sum(i.Chain[0].Raw))), s.cfg.Now().UnixMilli()).Scan(&info.Valid,
 		&info.lastExpiry)
 	// The service finds imported certificates by their issuer's key, so a renewed issuer passes them on.
-	renewed := slices.ContainsFunc(state.Issuers, func(o *Issuer) bool { return !o.retired && o.Outlives(i) })
+	renewed := slices.ContainsFunc(state.Issuers, func(o *Issuer) bool {
+		return !o.retired && o.Started(state.at) && o.Outlives(i)
+	})
 	if err == nil && !renewed {
 		var valid, lastExpiry int64
 		valid, lastExpiry, err = imported.Validity(ctx, s.cfg.DB, imported.IssuerKey(i.Chain[0]), s.cfg.Now())

@@ -48,7 +48,7 @@ type Config struct {
 	RootCRL []byte
 	// OpenKey opens a key by its path or KMS URI.
 	OpenKey func(name string) (crypto.Signer, error)
-	// NewAuthority returns the CA that signs with a key. It must accept a chain that has expired.
+	// NewAuthority returns the CA that signs with a key. It must accept a chain that is not valid now.
 	NewAuthority func(chain []*x509.Certificate, key crypto.Signer) (*authority.Authority, error)
 	// Prepare makes the rest of the service and the ledger ready for a new default, or says what is missing. With
 	// force, it checks only what no certificate could be issued without.
@@ -86,7 +86,7 @@ type (
 )
 
 // Open records the configured issuer and opens the keys. It fails if the default could sign but for its key, and no
-// earlier default can. It does not fail because issuers have expired.
+// earlier default can. It does not fail because issuers have expired or are not yet valid.
 func Open(ctx context.Context, cfg Config) (*Set, error) {
 	s := &Set{cfg: cfg}
 	if err := s.seed(ctx); err != nil {
@@ -110,7 +110,7 @@ func (s *Set) seed(ctx context.Context) error {
 	if known || err != nil {
 		return err
 	}
-	if err := authority.CheckChain(chain, chain[0].PublicKey, authority.LastValid(chain, s.cfg.Now())); err != nil {
+	if err := authority.CheckChain(chain, chain[0].PublicKey, authority.NearestValid(chain, s.cfg.Now())); err != nil {
 		return err
 	}
 	name := s.cfg.Key
@@ -168,7 +168,12 @@ func (s *Set) CheckKeys() error {
 
 // Check reports whether this instance signs with the default issuer.
 func (s *Set) Check(context.Context) error {
-	if state := s.State(); state.Signer != state.Issuers[0] {
+	state := s.State()
+	if i := state.Issuers[0]; !i.Started(state.at) {
+		return fmt.Errorf("the default issuer %s is not valid before %s; once the clock and the ledger's time are right, the log has the repair",
+			i.ID, i.NotBefore.Format(time.RFC3339))
+	}
+	if state.Signer != state.Issuers[0] {
 		return fmt.Errorf("the default issuer %s has expired or is revoked, or this instance cannot open its key; see quorate authority issuer list", state.Issuers[0].ID)
 	}
 	return nil
@@ -193,9 +198,9 @@ func (s *Set) refresh(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 	state, now := s.State(), s.cfg.Now()
+	stale := func(i *Issuer) bool { return i.Err != nil && !i.retired || i.Started(now) != i.Started(state.at) }
 	if state == nil || wallclock.Age(state.at, now) > time.Minute || !reflect.DeepEqual(issuers, s.issuers) ||
-		!reflect.DeepEqual(roots, s.roots) ||
-		slices.ContainsFunc(state.Issuers, func(i *Issuer) bool { return i.Err != nil && !i.retired }) {
+		!reflect.DeepEqual(roots, s.roots) || slices.ContainsFunc(state.Issuers, stale) {
 		if state, err = s.build(issuers, roots, now); err != nil {
 			return nil, fmt.Errorf("reading the issuers: %w", err)
 		}
@@ -278,6 +283,7 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 			return nil, err
 		}
 		i.ID, i.notAfter = ca.ID(i.Chain[0]), authority.LastValid(i.Chain, i.Chain[0].NotAfter)
+		i.NotBefore = authority.FirstValid(i.Chain, i.Chain[0].NotBefore)
 		if i.Serves(now) {
 			s.open(i)
 		}

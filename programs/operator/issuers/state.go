@@ -20,6 +20,8 @@ import (
 type Issuer struct {
 	ID    string
 	Chain []*x509.Certificate // with the issuing CA first and the root last
+	// NotBefore is the latest start of a certificate in the chain.
+	NotBefore time.Time
 	// Key and Authority are nil, and Err says why, if this instance could not open the key. Authority stays the same
 	// from one State to the next.
 	Key       crypto.Signer
@@ -36,15 +38,24 @@ type Issuer struct {
 // Used reports whether the issuer is or has been the default.
 func (i *Issuer) Used() bool { return i.precedence > 0 }
 
+// Started reports whether the validity of the whole chain has begun. An issuer from a clock that was ahead signs
+// nothing until then.
+func (i *Issuer) Started(now time.Time) bool { return !now.Before(i.NotBefore) }
+
 // Serves reports whether the issuer still signs CRLs and responder certificates. A retired one does so until its last
 // certificate expires, because a client that gets no answer may accept a revoked certificate.
 func (i *Issuer) Serves(now time.Time) bool {
-	return now.Before(i.notAfter) && (!i.retired || now.UnixMilli() < i.servesUntil)
+	return i.Started(now) && now.Before(i.notAfter) && (!i.retired || now.UnixMilli() < i.servesUntil)
 }
 
 // current reports whether clients should trust the issuer.
 func (i *Issuer) current(now time.Time) bool {
-	return !i.retired && !i.revoked && now.Before(i.notAfter)
+	return i.Started(now) && !i.ended(now)
+}
+
+// ended reports whether the issuer is retired, revoked or expired.
+func (i *Issuer) ended(now time.Time) bool {
+	return i.retired || i.revoked || !now.Before(i.notAfter)
 }
 
 // Outlives reports whether the issuer has the key of another, in a certificate that expires later.
@@ -88,6 +99,11 @@ type Root struct {
 	// endorsed is set if the root has a used issuer, which the ledger's admins registered, or if such a root has
 	// certified it. Only these roots are given to clients, so one admin of the service cannot make them trust another.
 	endorsed bool
+}
+
+// Current reports whether the root is valid and not retired.
+func (r *Root) Current(now time.Time) bool {
+	return !r.retired && !now.Before(r.Certificate.NotBefore) && !now.After(r.Certificate.NotAfter)
 }
 
 // A State is the service's issuers and roots at one moment. It must not be modified.
@@ -199,10 +215,11 @@ func (s *State) Path(i *Issuer) []*x509.Certificate {
 	return i.Chain // The root itself issues. An empty path would not show when another root takes over.
 }
 
-// published returns the issuers that the service lists for clients and gateways.
+// published returns the issuers that the service lists for clients and gateways. It includes those that have not
+// started, because an instance whose clock is behind must not make the gateways drop an issuer.
 func (s *State) published() []*Issuer {
 	return slices.DeleteFunc(slices.Clone(s.Issuers), func(i *Issuer) bool {
-		return !i.current(s.at) || !s.Root(i.rootID()).endorsed || !i.Used() && i.Err != nil
+		return i.ended(s.at) || !s.Root(i.rootID()).endorsed || !i.Used() && i.Err != nil
 	})
 }
 
@@ -217,10 +234,12 @@ func (s *State) trust() (t enroll.Trust) {
 	}
 	add(s.CAs.Default.Chain()...)
 	for _, i := range s.published() {
-		add(i.Chain...)
+		if i.Started(s.at) {
+			add(i.Chain...)
+		}
 	}
 	for _, r := range s.Roots {
-		if r.retired || !r.endorsed || s.at.After(r.Certificate.NotAfter) {
+		if !r.Current(s.at) || !r.endorsed {
 			continue
 		}
 		add(r.Certificate)
@@ -256,8 +275,8 @@ func (s *State) Directory() (d ca.Directory) {
 	return d
 }
 
-// CheckRootCRLs returns an error if the CRL of a root has expired, or if a root has none although the certificate of a
-// current issuer points to one below the service's URL.
+// CheckRootCRLs returns an error if the CRL of a root is not valid now, or if a root has none although the certificate
+// of a current issuer points to one below the service's URL.
 func (s *State) CheckRootCRLs(serviceURL string, now time.Time) error {
 	const next = "sign one with quorate authority root crl, and run quorate authority root install"
 	served := func(url string) bool { return strings.HasPrefix(url, serviceURL+"/") }
@@ -268,6 +287,9 @@ func (s *State) CheckRootCRLs(serviceURL string, now time.Time) error {
 		switch root := s.Root(i.rootID()); {
 		case root.CRL == nil && slices.ContainsFunc(i.Chain[len(i.Chain)-2].CRLDistributionPoints, served):
 			return fmt.Errorf("root %s has no CRL; %s", root.ID, next)
+		case root.CRL != nil && now.Before(root.CRL.ThisUpdate):
+			return fmt.Errorf("the CRL of root %s is not valid before %s; if the clock is right, %s",
+				root.ID, root.CRL.ThisUpdate.Format(time.RFC3339), next)
 		case root.CRL != nil && now.After(root.CRL.NextUpdate):
 			return fmt.Errorf("the CRL of root %s expired at %s; %s",
 				root.ID, root.CRL.NextUpdate.Format(time.RFC3339), next)

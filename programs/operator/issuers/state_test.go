@@ -2,6 +2,7 @@ package issuers
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ func TestCheckRootCRLs(t *testing.T) {
 	}{
 		{"current", service + "/crl/root.crl", &x509.RevocationList{NextUpdate: now.Add(time.Hour)}, false, "<nil>"},
 		{"expired", service + "/crl/root.crl", &x509.RevocationList{NextUpdate: now.Add(-time.Hour)}, false, "expired"},
+		{"future", service + "/crl/root.crl", &x509.RevocationList{ThisUpdate: now.Add(time.Hour)}, false, "not valid before"},
 		{"missing", service + "/crl/root.crl", nil, false, "has no CRL"},
 		{"served elsewhere", service + ".org/root.crl", nil, false, "<nil>"},
 		{"retired issuer", service + "/crl/root.crl", nil, true, "<nil>"},
@@ -34,5 +36,32 @@ func TestCheckRootCRLs(t *testing.T) {
 		if got := fmt.Sprint(s.CheckRootCRLs(service, now)); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
+	}
+}
+
+// TestFutureIssuer checks that an issuer neither serves before its start nor keeps the service unready. Gateways must
+// keep it, because this instance's clock may be the wrong one.
+func TestFutureIssuer(t *testing.T) {
+	now, root := time.Now(), &x509.Certificate{Raw: []byte("root")}
+	issuer := &Issuer{
+		Chain:     []*x509.Certificate{root},
+		NotBefore: now.Add(time.Hour),
+		Err:       errors.New("no key"),
+		issuerRow: issuerRow{precedence: 1},
+		notAfter:  now.Add(2 * time.Hour),
+	}
+	var s Set
+	s.state.Store(&State{Issuers: []*Issuer{issuer}, Roots: []*Root{{ID: ca.ID(root), endorsed: true}}, at: now})
+	if issuer.Serves(now) || !issuer.Serves(issuer.NotBefore) {
+		t.Error("the issuer does not begin to serve at its start")
+	}
+	if err := s.CheckKeys(); err != nil {
+		t.Error(err)
+	}
+	if got := fmt.Sprint(s.Check(t.Context())); !strings.Contains(got, "not valid before") {
+		t.Errorf("the warning is %s", got)
+	}
+	if len(s.State().Directory().Chains) != 1 {
+		t.Error("the directory omits the issuer")
 	}
 }
