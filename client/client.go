@@ -51,7 +51,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify"
 )
 
 // ErrNoNode reports that no node answered, so the result is unknown.
@@ -64,7 +63,7 @@ type Config struct {
 	Policy  *tlog.Policy     // trust policy, required for verifying methods; must not be expired
 	Now     func() time.Time // default time.Now; used for expiry and the age of proofs
 	HTTP    *http.Client     // default: a timeout of 60 s; redirects are followed only if it has a CheckRedirect
-	// AllowExpired lets New accept an expired Policy. The client then verifies nothing until [Client.SetPolicy].
+	// AllowExpired lets New and [Client.SetPolicy] accept an expired policy, with which the client verifies nothing.
 	AllowExpired bool
 	// Announced is the transport for the URLs that members announce; see [Nodes]. Another party chooses those URLs, so
 	// it must refuse every address that the user has not allowed, at the moment when it connects. If it is nil, the
@@ -148,11 +147,7 @@ func New(cfg Config) (*Client, error) {
 	if policy == nil {
 		return c, nil
 	}
-	validAt := cfg.Now()
-	if cfg.AllowExpired {
-		validAt = time.Time{} // Each use of the policy checks its expiry again.
-	}
-	trust, err := verify.NewTrust(policy, validAt)
+	trust, err := cfg.newTrust(policy)
 	if err != nil {
 		return nil, err
 	}

@@ -131,14 +131,22 @@ func membershipAt(trust *verify.Trust, receipt []byte, now time.Time, maxAge tim
 	return m, m.Epoch.Fresh(now, maxAge)
 }
 
+// newTrust returns the Trust for a policy, which must not have expired unless cfg allows that.
+func (cfg Config) newTrust(p *tlog.Policy) (*verify.Trust, error) {
+	if cfg.AllowExpired {
+		return verify.NewTrust(p, time.Time{}) // Each use of the policy checks its expiry again.
+	}
+	return verify.NewTrust(p, cfg.Now())
+}
+
 // errPolicyReplaced reports that SetPolicy ran while a request was verifying member sets.
 var errPolicyReplaced = errors.New("the trust policy was replaced during the request; try again")
 
 // SetPolicy replaces the trust policy with another one for the same channel. The change also applies to the followers
 // and the clients that were derived from c for that channel. The client forgets the member sets that it has followed.
-// SetPolicy fails if p has expired.
+// SetPolicy fails if p has expired, unless Config.AllowExpired is set.
 func (c *Client) SetPolicy(p *tlog.Policy) error {
-	trust, err := verify.NewTrust(p, c.cfg.Now())
+	trust, err := c.cfg.newTrust(p)
 	if err != nil {
 		return err
 	}

@@ -152,6 +152,7 @@ func recoveryPlan(p *ledger.Plan) *Description {
 	x.add("effect", "every later entry is lost for good, including revocations")
 	if p.ResetTo != 0 {
 		x.add("clock", "the ledger's time goes back to %s", timestamp(p.ResetTo.Time()))
+		x.add("afterwards", "replace each trust policy from the time of the wrong clocks with quorate policy fetch")
 	}
 	x.Advice = "sign only if quorate node continue check accepts this plan with every copy of the log that you can get"
 	return x

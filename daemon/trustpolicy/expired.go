@@ -63,7 +63,24 @@ func (k *Keeper) Reports(ctx context.Context) ([]Report, error) {
 
 // CheckExpiry returns a [RepairError] if the policy has expired. In that case it asks the nodes, because the command
 // needs a node that still runs, and the number of members may have changed. It takes no name or fingerprint from them.
+// It also records the expiry, like [SyncCopy].
 func (k *Keeper) CheckExpiry(ctx context.Context) error {
+	if !k.Expired() {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if err := k.applyClock(); err != nil {
+		return err
+	}
+	if err := k.save(); err != nil {
+		k.cfg.Log.Warn("cannot record that the trust policy has expired", "error", err)
+	}
+	return k.repair(ctx)
+}
+
+// repair is like [Keeper.CheckExpiry], but records nothing. The caller holds k.mu if k is shared.
+func (k *Keeper) repair(ctx context.Context) error {
 	if !k.Expired() {
 		return nil
 	}
@@ -90,9 +107,15 @@ func (k *Keeper) CheckExpiry(ctx context.Context) error {
 	if k.cfg.ReaderName != "" {
 		flags += " --reader " + input.Quote(k.cfg.ReaderName)
 	}
+	cause := "the trust policy expired on " + k.current.expiry()
+	if input.Misdated(k.current.policy, k.now()) {
+		cause = input.DescribeMisdated(k.current.policy, k.now())
+	} else if k.current.expiry() > k.now().UTC().Format(time.RFC3339) {
+		cause += ", by an earlier reading of this machine's clock"
+	}
 	return RepairError{reason.New(reason.PolicyExpired,
-		"the trust policy expired on %s; %s for the fingerprint that quorate gov member list prints at their own node, and run: quorate policy fetch %s%s --out %s",
-		expiryOf(p), whom, flags, confirmations, input.Quote(file))}
+		"%s; %s for the fingerprint that quorate gov member list prints at their own node, and run: quorate policy fetch %s%s --out %s",
+		cause, whom, flags, confirmations, input.Quote(file))}
 }
 
 // countMembers returns the size of the largest reported successor of the set of p. It checks the signatures, so

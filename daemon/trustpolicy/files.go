@@ -25,6 +25,8 @@ const sourceSuffix = ".source"
 type sourced struct {
 	policy *tlog.Policy
 	source string
+	// expiredOn is the real expiry of a policy that is [void], in RFC 3339. It is only for messages.
+	expiredOn string
 }
 
 // choose returns the policy to use, given the one that is held and the one that is configured.
@@ -33,7 +35,8 @@ func choose(current, installed sourced, now time.Time) sourced {
 	case current.policy == nil:
 		return installed
 	case installed.source == current.source || isOlder(installed.policy, current.policy, now):
-		return sourced{current.policy, installed.source}
+		current.source = installed.source
+		return current
 	}
 	return installed
 }
@@ -65,7 +68,7 @@ func readInstalled(file string) (sourced, error) {
 	if err != nil {
 		return sourced{}, err
 	}
-	return sourced{p, fmt.Sprintf("%x", ledger.Sum(p.Format()))}, nil
+	return sourced{policy: p, source: fmt.Sprintf("%x", ledger.Sum(p.Format()))}, nil
 }
 
 // readCopy reads the renewed policy. The result is zero if there is none.
@@ -82,7 +85,8 @@ func readCopy(file string) (sourced, error) {
 		return sourced{}, fmt.Errorf("%w; delete that file to start again from the configured policy", err)
 	}
 	source, _ := input.ReadSmall(file+sourceSuffix, 1<<10) // Without it, the configured policy counts as replaced.
-	return sourced{p, strings.TrimSpace(string(source))}, nil
+	digest, expiredOn, _ := strings.Cut(strings.TrimSpace(string(source)), " ")
+	return sourced{policy: p, source: digest, expiredOn: expiredOn}, nil
 }
 
 // writeCopy stores the policy before its source. After a crash in between, choose only repeats its decision.
@@ -93,7 +97,8 @@ func writeCopy(file string, s sourced) error {
 	if err := durable.WriteFile(file, s.policy.Format(), 0o644); err != nil {
 		return err
 	}
-	return durable.WriteFile(file+sourceSuffix, []byte(s.source+"\n"), 0o644)
+	line := strings.TrimSpace(s.source + " " + s.expiredOn)
+	return durable.WriteFile(file+sourceSuffix, []byte(line+"\n"), 0o644)
 }
 
 // RemoveCopy deletes the files of a [Config.Copy], and any other whose name begins with its name.

@@ -10,7 +10,7 @@
 // A renewal needs a recent checkpoint that a quorum of the newest known members has cosigned; see
 // [client.Members.Membership]. No node's answer renews a policy that has expired, because former members could have
 // signed it. A person confirms the members instead; see [Keeper.CheckExpiry]. The exception is the folder of a sole
-// member; see [NodeData].
+// member; see [NodeData]. A policy stays expired if the clock goes back; see [SyncCopy].
 package trustpolicy
 
 import (
@@ -95,8 +95,9 @@ func Open(cfg Config) (*Keeper, error) {
 		return nil, err
 	}
 	settings := cfg.Client
-	settings.Nodes, settings.Policy, settings.Channel = slices.Clone(settings.Nodes), k.current.policy,
-		channelOf(k.current.policy)
+	settings.Nodes = slices.Clone(settings.Nodes)
+	settings.Policy = usable(k.current.policy, cfg.File, k.now())
+	settings.Channel = channelOf(k.current.policy)
 	settings.Announced = guardedTransport(cfg.Outbound)
 	settings.AllowExpired = true
 	var err error
@@ -108,13 +109,13 @@ func Open(cfg Config) (*Keeper, error) {
 }
 
 // Check reports whether [Open] would succeed with the given files, nodes, [Config.Classical] and clock. It also
-// fails if the policy has expired; see [Keeper.CheckExpiry].
+// fails if the policy has expired; see [Keeper.CheckExpiry]. It writes no file.
 func Check(file, copy string, nodes []string, classical bool, now func() time.Time) error {
 	k, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes, Now: now}})
 	if err != nil {
 		return err
 	}
-	return k.CheckExpiry(context.Background())
+	return k.repair(context.Background())
 }
 
 // InEffect returns the path of the policy that [Open] would use at the given time: file or copy. It may have expired.
@@ -199,13 +200,13 @@ func (k *Keeper) Run(ctx context.Context) {
 	})
 }
 
-// RenewDaily is like Renew, but does nothing if the policy was renewed within the last day. It suits short commands.
+// RenewDaily is like Renew, but asks no node if the policy was renewed within the last day. It suits short commands.
 func (k *Keeper) RenewDaily(ctx context.Context) error {
 	if p := k.Policy(); p.Set != nil && differsByADay(p.Expires, k.now().Add(ledger.PolicyLifetime).Unix()) {
 		k.client.Nodes().Check(ctx)
 		return k.renew(ctx, CommandWait)
 	}
-	return nil
+	return SyncCopy(k.cfg.File, k.cfg.Copy, k.now())
 }
 
 // Renew reads the configured file again, and asks the nodes for the current members unless it did so a few minutes ago.
@@ -216,6 +217,9 @@ func (k *Keeper) renew(ctx context.Context, wait time.Duration) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	fileErr := k.readFile()
+	if err := k.applyClock(); err != nil {
+		return err
+	}
 	askErr := k.ask(ctx, wait)
 	fileErr = errors.Join(fileErr, k.save())
 	if !errors.Is(ctx.Err(), context.Canceled) {
@@ -267,7 +271,7 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	if !worthStoring(old, next) {
 		return nil
 	}
-	return k.use(sourced{next, k.current.source}, "renewed the trust policy")
+	return k.use(sourced{policy: next, source: k.current.source}, "renewed the trust policy")
 }
 
 // renewedExpiry returns the expiry of a renewed policy, in seconds since 1970. The year starts at the time that the
@@ -286,7 +290,7 @@ func worthStoring(old, next *tlog.Policy) bool {
 // use gives a policy to the client.
 func (k *Keeper) use(next sourced, message string) error {
 	p := next.policy
-	if err := k.client.SetPolicy(p); err != nil {
+	if err := k.client.SetPolicy(usable(p, k.cfg.File, k.now())); err != nil {
 		return err
 	}
 	k.current, k.unsaved = next, true
@@ -315,7 +319,7 @@ func (k *Keeper) report(fileErr, askErr error) {
 	p, now := k.current.policy, k.now()
 	level, message := slog.LevelWarn, ""
 	switch {
-	case p.ExpiredAt(now.Unix()):
+	case k.Expired():
 		level, message = slog.LevelError, "the trust policy has expired"
 	case askErr != nil && p.ExpiredAt(now.Add(daemon.Notice).Unix()):
 		message = "the trust policy expires soon and cannot be renewed"
@@ -330,7 +334,7 @@ func (k *Keeper) report(fileErr, askErr error) {
 	}
 	if warning != k.warning || now.Sub(k.warnedAt).Abs() >= warnInterval {
 		k.warning, k.warnedAt = warning, now
-		k.cfg.Log.Log(context.Background(), level, message, "expires", expiryOf(p), "error",
+		k.cfg.Log.Log(context.Background(), level, message, "expires", k.current.expiry(), "error",
 			errors.Join(askErr, fileErr))
 	}
 }

@@ -315,7 +315,9 @@ func TestInstalledFile(t *testing.T) {
 			return w.c.Set.PolicyUntil(0, 1<<33)
 		}, false},
 		"an expired policy": {func(w *world) *tlog.Policy { return other.PolicyUntil(0, 1) }, false},
-		"a later expiry":    {func(w *world) *tlog.Policy { return w.set.PolicyUntil(0, 1<<33) }, true},
+		"a later expiry": {func(w *world) *tlog.Policy {
+			return w.set.PolicyUntil(0, input.PolicyExpiry(w.clock.Now(), 9000*day))
+		}, true},
 		"a new bootstrap": {func(w *world) *tlog.Policy {
 			return other.PolicyUntil(0, w.issue().Expires)
 		}, true},

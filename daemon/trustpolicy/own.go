@@ -51,25 +51,26 @@ func RenewCopy(file, copy string, d *NodeData, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	next := d.renewal(current.policy, now)
+	next := d.renewal(usable(current.policy, file, now), now)
 	if next == nil || !worthStoring(current.policy, next) {
 		return nil
 	}
-	return writeCopy(copy, sourced{next, current.source})
+	return writeCopy(copy, sourced{policy: next, source: current.source})
 }
 
 // renewExpired renews an expired policy from the folder's own node. If it cannot, it returns the repair.
 func (k *Keeper) renewExpired(ctx context.Context) error {
 	known := k.client.Trust().Policy() // The client may have followed a change that no file has.
 	if k.cfg.Own == nil || len(known.Witnesses) > 1 {
-		return k.CheckExpiry(ctx)
+		return k.repair(ctx)
 	}
 	soon, cancel := context.WithTimeout(ctx, daemonWait)
 	defer cancel()
 	data := k.cfg.Own.Data(soon)
 	next := data.renewal(known, k.now())
 	if next == nil {
-		return k.CheckExpiry(ctx)
+		return k.repair(ctx)
 	}
-	return k.use(sourced{next, k.current.source}, "renewed the trust policy from this folder's node, the only member")
+	renewed := sourced{policy: next, source: k.current.source}
+	return k.use(renewed, "renewed the trust policy from this folder's node, the only member")
 }

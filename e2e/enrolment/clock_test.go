@@ -44,7 +44,7 @@ func TestClockAheadOnce(t *testing.T) {
 			runUntil("env "+harness.NewClock(t, ahead).Env()+" "+wrong, `cat daemon.log`, `(?m)^ready|policy-expired`)
 			runUntil("quorate", `cat daemon.log`, `clock that was ahead.*run quorate node reset-clock`)
 			s.fails(`quorate node reset-clock $CONFIG --signer safe/admin.key`, `not the governance key`)
-			s.run(reset, `Kept all \d+ log entries`, `dates up to 20\d\d-.* will look fresh`)
+			s.run(reset, `Kept all \d+ log entries`, `dates up to 20\d\d-.* will look fresh`, `quorate policy fetch`)
 
 			running = s.serveInstallation()
 			s.eventually(`statuses kept.pem`, good)

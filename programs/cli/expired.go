@@ -88,6 +88,7 @@ func hasExpired(file, copy string) bool {
 	if err != nil {
 		return false
 	}
-	p, err := input.ParsePolicyFile(path)
-	return err == nil && p.ExpiredAt(time.Now().Unix())
+	_, err = input.ReadPolicy(path)
+	code, _ := reason.CodeOf(err)
+	return code == reason.PolicyExpired
 }

@@ -110,8 +110,16 @@ func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 		PrintLine(cmd.ErrOrStderr(), "quorate: warning: %v", err)
 		return nil
 	}
+	SyncPolicyCopy(cmd, saved.Policy)
 	contextUseOf(cmd.Context()).policyFile = path
 	return setDefault(flag, path)
+}
+
+// SyncPolicyCopy calls [trustpolicy.SyncCopy] for the user's copy of a trust policy file, and warns if that fails.
+func SyncPolicyCopy(cmd *cobra.Command, file string) {
+	if err := trustpolicy.SyncCopy(file, defaultPolicyCopy(cmd.Context(), file), time.Now()); err != nil {
+		PrintLine(cmd.ErrOrStderr(), "quorate: warning: cannot update the renewed copy of %s: %v", file, err)
+	}
 }
 
 // openContextPolicy returns the keeper of a context's trust policy, which asks the command's nodes.

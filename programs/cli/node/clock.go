@@ -11,6 +11,9 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
 )
 
+// replacePolicies is the advice after clocks that were ahead. An idle holder cannot notice the wrong date by itself.
+const replacePolicies = "Trust policies that were fetched or renewed with a wrong clock last too long. Once the ledger runs again, tell everybody who has one, also in a saved context, to replace it with quorate policy fetch."
+
 func newResetClock(service ServiceCheck) *cobra.Command {
 	var config, signer string
 	cmd := &cobra.Command{
@@ -52,6 +55,7 @@ func showClockReset(w io.Writer, r *recovery.ClockReset) error {
 	cli.PrintLine(w, "The misdated checkpoints have dates up to %s. Each will look fresh from 5 minutes before its date until a verifier's maximum age after it. Whoever has kept one can then hide later revocations.",
 		r.Misdated.Format(time.RFC3339))
 	cli.PrintLine(w, "Certificates that were issued with the wrong clock are not valid yet, so issue them again.")
+	cli.PrintLine(w, replacePolicies)
 	cli.PrintLine(w, "Kept the old data in %s. Never start it again, and delete it once all works.", r.Previous)
 	return nil
 }

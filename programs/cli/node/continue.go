@@ -103,6 +103,9 @@ func describePlan(sources []recovery.SourceReport, f *offer.File, next string) *
 			shown.Add("source   %s: %d entries, log %d", s.Source, s.Entries, s.Log)
 		}
 	}
+	if p.ResetTo != 0 {
+		shown.Add("%s", replacePolicies)
+	}
 	return shown.Add("%s", next)
 }
 

@@ -100,7 +100,7 @@ func writePolicy(
 		return nil, reason.New(reason.Stale, "the policy is for log %d, but the node shows the older, sealed log %d",
 			before, log)
 	}
-	next := now.Policy(time.Now().Add(valid).Unix())
+	next := now.Policy(input.PolicyExpiry(time.Now(), valid))
 	if err := next.Check(); err != nil {
 		return nil, err
 	}
@@ -246,9 +246,12 @@ The exit code is 0 if the policy is confirmed, and 1 if it is not.`,
 		if err != nil {
 			return nil, input.Usage(err)
 		}
-		p, err := input.ReadPolicy(path)
+		p, err := input.ParsePolicyFile(path)
 		if err != nil {
 			return nil, err
+		}
+		if _, err := verify.NewTrust(p, time.Now()); err != nil {
+			return nil, fmt.Errorf("policy %s: %w", path, err)
 		}
 		if err := trustpolicy.Confirm(p, want, by); err != nil {
 			return nil, err
@@ -317,6 +320,11 @@ replacement of a post-quantum policy is always post-quantum.`,
 				return nil, input.Usage(fmt.Errorf("%s exists, and is a valid policy for another channel or later members; move it away", out))
 			}
 		}
-		return writePolicy(now, out, "", base, valid)
+		shown, err := writePolicy(now, out, "", base, valid)
+		if err != nil {
+			return nil, err
+		}
+		cli.SyncPolicyCopy(cmd, out)
+		return shown, nil
 	}, printPolicy)
 }
