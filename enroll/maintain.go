@@ -93,7 +93,7 @@ func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 // Purge deletes the requests whose certificate expired, or that were refused, more than Config.Retention ago, and the
 // imported certificates that expired then. It also deletes the credentials that were revoked that long ago and have no
 // request left, with their ACME accounts. It counts from the ledger's time if that is earlier, so a clock that jumps
-// ahead deletes nothing. Run calls it.
+// ahead alone deletes nothing. Run calls it through a [store.JumpGuard], because both times may be wrong.
 func (s *Service) Purge(ctx context.Context) error {
 	if s.cfg.Retention == 0 {
 		return nil

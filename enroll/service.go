@@ -154,7 +154,8 @@ func (s *Service) Run(ctx context.Context) {
 		daemon.Every(ctx, s.cfg.Logger, "delete replaced rows of the inventory", time.Minute, s.catalog.Sweep)
 	})
 	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "finish imports", 10*time.Second, s.imported.Sweep) })
-	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", 10*time.Second, s.Purge) })
+	purge := store.JumpGuard{DB: s.cfg.DB, Name: "journal", Interval: 10 * time.Second, Time: s.cfg.Now, Purge: s.Purge}
+	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", purge.Interval, purge.Run) })
 	wg.Go(func() {
 		daemon.Every(ctx, s.cfg.Logger, "delete replaced delivery notes", time.Minute, s.foreign.Sweep)
 	})

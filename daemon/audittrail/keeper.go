@@ -105,7 +105,14 @@ func once[Out any](f func(context.Context) (Out, error)) func(context.Context, [
 func (k *Keeper) Run(ctx context.Context) {
 	log := k.trail.cfg.Logger
 	var wg sync.WaitGroup
-	wg.Go(func() { daemon.Every(ctx, log, "purge the audit trail", purgeInterval, k.Purge) })
+	purge := store.JumpGuard{
+		DB:       k.trail.cfg.DB,
+		Name:     "audit",
+		Interval: purgeInterval,
+		Time:     k.purgeTime,
+		Purge:    k.Purge,
+	}
+	wg.Go(func() { daemon.Every(ctx, log, "purge the audit trail", purgeInterval, purge.Run) })
 	wg.Go(func() {
 		daemon.Every(ctx, log, "check the database for a restore", time.Second, func(ctx context.Context) error {
 			_, err := k.inspections.Do(ctx, struct{}{})
@@ -336,8 +343,18 @@ func (k *Keeper) note(ctx context.Context, a Anchor) error {
 	})
 }
 
+// purgeTime returns a time that is no earlier than the one from which Purge counts.
+func (k *Keeper) purgeTime() time.Time {
+	now := k.trail.cfg.Now()
+	if asOf := k.current().latest.AsOf; asOf.After(now) {
+		return asOf
+	}
+	return now
+}
+
 // Purge deletes the records that are past both the configured retention and the one that their anchor promised. It
-// counts from the ledger's time, so a clock that jumps ahead deletes nothing. Run calls it.
+// counts from the ledger's time, so a clock that jumps ahead alone deletes nothing. Run calls it through a
+// [store.JumpGuard], because the ledger's time may be wrong too.
 func (k *Keeper) Purge(ctx context.Context) error {
 	k.mu.Lock()
 	now := k.view.latest.AsOf.Add(-purgeMargin)

@@ -72,7 +72,7 @@ func (v *view) err() error {
 			v.period())
 	case !v.compared:
 		return reason.New(reason.LedgerUnavailable,
-			"the service has not compared its database with the ledger since it started")
+			"the service has not compared its database with the ledger since it started; its log names the cause, and the repair for an expired trust policy")
 	}
 	return nil
 }

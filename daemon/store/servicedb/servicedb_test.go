@@ -23,6 +23,7 @@ func TestOpenPostgres(t *testing.T) {
 		}
 		db.Close()
 	}
+	checkJumpGuard(t, source)
 	checkNewerIsRefused(t, source)
 }
 
