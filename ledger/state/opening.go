@@ -74,10 +74,24 @@ func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
 		}
 		if r := o.Decoded.Reset; r != nil {
 			next.Misdated = r.From
+			f.restartDelays()
 		}
 		c.Continuations = c.Continuations.With(next, f.head.Time)
 	}
 	f.append(raw)
+}
+
+// restartDelays lets the activation delay of each proposal that was approved under a wrong clock begin now. A vote that
+// replaces stolen keys would otherwise wait until the wrong date has come.
+func (f *applier) restartDelays() {
+	for _, index := range f.st.registry.live() {
+		p := *f.st.registry.proposals[index]
+		if p.State == ledger.ProposalWaiting && p.Decided > f.head.Time {
+			p.Decided = f.head.Time
+			f.cloneRegistry()
+			f.putProposal(index, &p)
+		}
+	}
 }
 
 // openingIn returns the opening that a block's entries begin with, or nil.

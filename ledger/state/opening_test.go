@@ -319,3 +319,34 @@ func TestProposerCannotOmitTheReset(t *testing.T) {
 		t.Error("the member accepts the opening")
 	}
 }
+
+// TestResetRestartsDelays has the members approve a proposal while their clocks are 200 days ahead.
+func TestResetRestartsDelays(t *testing.T) {
+	x := startOperators(t, nil)
+	right := x.now.Add(time.Hour)
+	x.now = right.AddDate(0, 0, 200)
+	change := ledger.OrganisationChange{Organisation: x.org("op-one"), LegalName: new("Renamed")}
+	p := x.proposal(1, ledger.EncodeBody(ledger.OpOrganisationChange, change))
+	p.Delay = ledger.Millis(time.Hour.Milliseconds())
+	index := x.decide(p)
+
+	x.now = right
+	on, to := x.head.Channel(), ledger.MillisOf(x.now)-1
+	o := testkit.Must(x.c.Opening(on, 4).Decode())
+	plan := ledger.EncodeBody(ledger.OpPlan, ledger.Plan{Start: o.Start, Time: on.Time, Log: 4, ResetTo: to})
+	signed := x.c.Tx(x.now, ledgertest.TxOptions{}, [][]byte{plan}, govA, "ca-b/governance", "ca-c/governance")
+	o.Reset = &ledger.ClockReset{From: on.Time, To: to, Signature: signed}
+	tx := x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-701", dns, 0))}, "acme-cells/line")
+	on.Time = 0 // BlockBy would date the block after it.
+	b, _, err := x.c.BlockBy("ca-a", new(ledger.SignOpening(o, x.c.Key("ca-a/block"))), on, x.now, 1, tx)
+	testkit.Check(t, err)
+	x.apply(b)
+
+	x.now = right.Add(59 * time.Minute)
+	x.publish(x.c.Device("ACME-702", dns, 0))
+	x.wantState(index, ledger.ProposalWaiting)
+	x.now = right.Add(61 * time.Minute)
+	x.publish(x.c.Device("ACME-703", dns, 0))
+	x.wantState(index, ledger.ProposalInForce)
+	x.checkReplay()
+}
