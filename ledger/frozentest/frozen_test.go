@@ -36,6 +36,7 @@ var digests = map[string]string{
 	"10-names-and-admins.zst":       "5185c311280212c303ed3d9fee3b73247125e3f0bf9dccb93f01457e5d368d62",
 	"11-repairs.zst":                "570750a43890c9998bfd796e45d902017f04b491c0c79ac9a1d8451fa86177d4",
 	"12-quorum-clock-reset.zst":     "8c99636f7e9dffa4fcf30ff379563fefdb65c9f664824027f8be3648b6189a7d",
+	"13-delays-after-a-reset.zst":   "7b15dededc58fd2ba14d2db22bb8f999e7e28dfffd98892b8d171d29c8849733",
 }
 
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
@@ -53,6 +54,7 @@ var charges = map[string]string{
 	"10-names-and-admins.zst":       "70cc03a8e35d8a5946b5ab187029e5427d28e9b1ff928dc6c673cb5fd8231371",
 	"11-repairs.zst":                "93203b33ac6dd908d0c32e21008ee2c6c29325f8abd17b0f017dfd4b42518cbf",
 	"12-quorum-clock-reset.zst":     "448e2d0372dbdb34a48ad2dc3dcca22e5edf1511bfe41268ea6036e4a073ab68",
+	"13-delays-after-a-reset.zst":   "6e566dba2ea047b9fda3ac771c6d54ad59d6c3737b3abf749382f72e0e99fd37",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
