@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"strings"
 	"testing"
@@ -22,7 +21,7 @@ import (
 // AtLiar returns a client whose configured node is down. Its only announced node passes the CBOR of each state record
 // of one kind through change, and answers all other requests honestly.
 func (n *Net) AtLiar(t testing.TB, kind record.Kind, change func(value []byte) []byte) *client.Client {
-	honest := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0])))
+	honest := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
 	liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, fmt.Sprintf("/records/%c", kind)) {
 			honest.ServeHTTP(w, r)
