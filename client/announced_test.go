@@ -161,6 +161,7 @@ func classes(t *testing.T, n *devnettest.Net, d devnettest.Device) map[string]ro
 		"Members.Links":                 is(harmless),
 		"Members.Membership":            is(verified, time.Hour, time.Minute),
 		"Members.PolicyWithFingerprint": is(verified, n.Client.Trust().Policy().Fingerprint()),
+		"Members.Reported":              is(harmless), // Only a configured node's fingerprint is displayed.
 
 		"Nodes.Announcements":  is(indirect),
 		"Nodes.Changed":        is(indirect),

@@ -36,6 +36,9 @@ func (k *Keeper) Expired() bool { return k.Policy().ExpiredAt(k.now().Unix()) }
 // A Report is what one node says about the members. It is unverified.
 type Report struct {
 	URL string
+	// Configured is false for a node that a member has announced, which may have left since. Nobody must confirm its
+	// fingerprint to others.
+	Configured bool
 	*client.ReportedMembers
 }
 
@@ -51,6 +54,7 @@ func (k *Keeper) Reports(ctx context.Context) ([]Report, error) {
 	var asking sync.WaitGroup
 	for i, node := range nodes {
 		reports[i].URL = node.Nodes().URLs()[0]
+		reports[i].Configured = len(node.Nodes().Configured()) > 0
 		asking.Go(func() { reports[i].ReportedMembers, errs[i] = node.Members().Reported(ctx) })
 	}
 	asking.Wait()

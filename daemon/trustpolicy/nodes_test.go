@@ -125,6 +125,11 @@ func TestAnnouncedNodeStandsIn(t *testing.T) {
 			if got := k.StandIns(t.Context()); len(got) != 1 || got["ca-b"] == nil {
 				t.Errorf("the stand-ins are %v", got)
 			}
+			for _, r := range testkit.Must(k.Reports(t.Context())) {
+				if r.Configured == (r.URL == other.url) {
+					t.Errorf("the report of %s has Configured %t", r.URL, r.Configured)
+				}
+			}
 
 			w.pass(0)
 			// A slow machine may miss the time limit of one check.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -184,10 +183,13 @@ func reportedMembers(cmd *cobra.Command) (*governance.MemberSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	configured, _ := cmd.Flags().GetStringSlice("node")
-	chosen := reports[0]
+	chosen := reports[0] // The configured nodes come first.
+	if !chosen.Configured {
+		return nil, fmt.Errorf("%w: only %s answers, which you have not configured; name your own node with --node",
+			client.ErrNoNode, chosen.URL)
+	}
 	for _, r := range reports {
-		if slices.Contains(configured, r.URL) && isLoopback(r.URL) {
+		if r.Configured && isLoopback(r.URL) {
 			chosen = r
 		}
 	}
