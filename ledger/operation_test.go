@@ -18,6 +18,9 @@ func TestEveryOperationHasARow(t *testing.T) {
 	for _, file := range testkit.Must(filepath.Glob("*.go")) {
 		for _, m := range constant.FindAllStringSubmatch(string(testkit.Must(os.ReadFile(file))), -1) {
 			op := ledger.Op(testkit.Must(strconv.Atoi(m[2])))
+			if op == ledger.OpPlan {
+				continue // It must have no row, so that a signed plan has no effect as a transaction.
+			}
 			if op.NewArguments() == nil || op.String() == "operation-"+m[2] || names[op.String()] {
 				t.Errorf("%s needs a row with a unique name in the table operations", m[1])
 			}
