@@ -70,7 +70,11 @@ func TestOwnCA(t *testing.T) {
 			client.row = row{name: "client", probes: asAdmin + "acme cmp_ir est scep revocation root_crl audit_trail"}
 			w.add(client)
 			w.must(client, "within 60 ready; become_client")
-			w.check("after the repairs", w.machines, nil)
+			var forContext []string
+			if c.before == "" { // Its policy is from the wrong clock.
+				forContext = []string{"policy fetch"}
+			}
+			w.check("after the repairs", w.machines, forContext)
 		})
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // patience is for how long the owner keeps trying while nothing gets better. Some tasks run only once a minute.
-const patience = 75 * time.Second
+const patience = 100 * time.Second
 
 // check requires that the machines' daemons become ready, and that all probes pass. It may run the given kinds of
 // repair. It returns the names of the machines on which a probe has passed.
