@@ -312,7 +312,10 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	}
 	if m.misdated(b) {
 		m.pruned = time.Time{}
-		return errors.Join(errClockReset, m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync))
+		if err := m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync); err != nil {
+			return fmt.Errorf("emptying the mirror after a clock reset: %w", err)
+		}
+		return errClockReset
 	}
 	next := m.at
 	next.Origin, next.Size, next.Root = b.End.Origin, b.End.Size, b.End.Root

@@ -123,7 +123,7 @@ func (k *Keeper) repair(ctx context.Context) error {
 }
 
 // countMembers returns the size of the largest reported successor of the set of p. It checks the signatures, so
-// that one dishonest node cannot lower the number of confirmations that a person is told to get.
+// that one dishonest node cannot lower the number of confirmations that the repair requires.
 func countMembers(p *tlog.Policy, reports []Report) int {
 	count := 0
 	for _, r := range reports {

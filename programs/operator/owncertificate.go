@@ -144,7 +144,9 @@ func (c *listenerCertificate) addHost(host string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !slices.Contains(c.hosts, host) {
-		c.hosts, c.current, c.term = append(c.hosts, host), nil, wallclock.Term{}
+		c.hosts = append(c.hosts, host)
+		c.current = nil
+		c.term = wallclock.Term{}
 	}
 }
 
