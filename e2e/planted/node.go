@@ -40,7 +40,7 @@ var nodeBugs = []bug{
 	{"junk-renews", "blocks of junk do not keep statuses fresh", "ledger/commit/signing.go",
 		[]edit{{"if !m.stale || t == 0 {", "if true {"}}, "ledger/node", "TestCensoredAccountMakesStatusesStale"},
 	{"busy-account-is-stale", "an account cannot make statuses stale by overtaking itself", "ledger/node/waits.go",
-		[]edit{{"if logged[tx.ID] {", "if !logged[tx.ID] {"}}, "ledger/node", "TestBusyAccountIsNotStale"},
+		[]edit{{"d.backlog.Served(it, d.cfg.Now())", "_ = it"}}, "ledger/node", "TestBusyAccountIsNotStale"},
 	{"wait-in-old-account", "a revoked key cannot make statuses stale", "ledger/node/waits.go",
 		[]edit{{" || it.Sender != w.Sender {", " {"}}, "ledger/node", "TestWaitFollowsTheAccount"},
 	{"decode-for-strangers", "a node authenticates before it decodes", "ledger/state/execute.go",

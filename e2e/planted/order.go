@@ -64,7 +64,7 @@ var orderBugs = []bug{
 		"ledger/order", "TestPromise/2_members,_1_dishonest"},
 	{"stale-despite-service", "clients cannot make statuses stale",
 		"ledger/order/backlog.go",
-		[]edit{{"min(now.Sub(h.since), now.Sub(busy[h.account()]))", "now.Sub(h.since)"}},
+		[]edit{{"min(now.Sub(h.since), now.Sub(restarted))", "now.Sub(h.since)"}},
 		"ledger/order", "TestPromise"},
 	{"leaderless-for-ever", "members exclude nobody if they cannot elect a leader",
 		"ledger/order/rotation.go",

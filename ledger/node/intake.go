@@ -131,7 +131,7 @@ func (in *intake) acceptFromPeer(ctx context.Context, raw []byte) (order.Item, e
 // returns what a queue must know. Only a client's transaction must pass this node's limits. An honest leader takes
 // every valid one from a member, because that member would otherwise wait in vain and let statuses go stale.
 func (in *intake) accept(ctx context.Context, tx *ledger.Parsed, raw []byte, fromClient bool) (order.Item, error) {
-	it := order.Item{ID: tx.ID, Raw: raw, Weight: tx.Weight(), Work: tx.Tx.TotalWork()}
+	it := itemOf(tx, raw)
 	var statement *ledger.CrashStatement
 	err := in.onTip(ctx, tx, func(t *tip) (err error) {
 		head := t.headState(ctx)
@@ -231,6 +231,11 @@ func checkCertificates(tx *ledger.Parsed) error {
 	return ledger.CheckCertificates(tx.Bodies, profile.CheckShape)
 }
 
+// itemOf returns the parts of a queue's item that do not depend on the state. raw is the encoding of tx.
+func itemOf(tx *ledger.Parsed, raw []byte) order.Item {
+	return order.Item{ID: tx.ID, Raw: raw, Weight: tx.Weight(), Work: tx.Tx.TotalWork()}
+}
+
 // senderOf returns the shares that an authenticated transaction counts against after the state s. A device counts for
 // the organisation that endorses it, so that a vendor gains nothing from the keys of devices that it has sold.
 func senderOf(s *state.State, tx *ledger.Parsed, now ledger.Millis, facts state.Facts) (order.Sender, error) {
@@ -240,5 +245,5 @@ func senderOf(s *state.State, tx *ledger.Parsed, now ledger.Millis, facts state.
 		org = a.Vendor
 	}
 	return order.Sender{Org: string(org[:]), Account: string(a.Org[:]) + string(a.Keys),
-		Key: string(tx.Tx.Signers[0][:])}, err
+		Key: string(tx.Tx.Signers[0][:]), Device: a.Keys == state.DeviceKeys}, err
 }

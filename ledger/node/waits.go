@@ -31,7 +31,7 @@ func (d *driver) waitingHealth() (h wire.WaitingHealth, problem string) {
 	if d.review.Held == 0 {
 		return h, ""
 	}
-	longest := d.review.Waits[0]
+	longest := d.review.Worst
 	h = wire.WaitingHealth{
 		Transactions: d.review.Held,
 		Longest:      longest.For.Seconds(),
@@ -76,13 +76,24 @@ func (d *driver) endWaits(parent *state.State, p *commit.Pending) error {
 		logged[r.ID] = true
 	}
 	for _, tx := range p.Block.Txs {
-		if logged[tx.ID] { // Anybody can put another's name on a transaction that gets no log entry.
-			sender, err := senderOf(parent, tx, p.Block.Header.Time, d.facts)
+		if !logged[tx.ID] {
+			// Anybody can put another's name on a transaction that gets no log entry. But one that was valid before
+			// the block has had its turn, even if an earlier one in the block has spoiled it.
+			refusal, err := state.CheckTransaction(parent, tx, p.Block.Header.Time, d.facts)
 			if err != nil {
 				return err
 			}
-			d.backlog.Served(sender, d.cfg.Now())
+			if refusal != nil {
+				continue
+			}
 		}
+		sender, err := senderOf(parent, tx, p.Block.Header.Time, d.facts)
+		if err != nil {
+			return err
+		}
+		it := itemOf(tx, (&ledger.Submission{Envelope: tx.Raw, Bodies: tx.Bodies}).Encode())
+		it.Sender = sender
+		d.backlog.Served(it, d.cfg.Now())
 	}
 	return d.restartInvalidWaits(p.State)
 }

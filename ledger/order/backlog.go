@@ -16,7 +16,8 @@ const (
 
 	// crowdSize is the number of busy accounts from which an honest leader may need longer than that to serve them all.
 	// It still serves each member's longest wait, which the member names in its requests. So a wait in a crowd makes
-	// statuses stale only once it has also been the longest for longestFor times the patience.
+	// statuses stale only once it has also been the longest for longestFor times the patience. The wait of a small
+	// transaction is in a crowd only if its own lane has enough for crowdSize turns.
 	crowdSize  = 16
 	longestFor = 3
 )
@@ -31,11 +32,26 @@ type Backlog struct {
 	queue    Queue
 	held     map[ledger.Hash]*held
 	arrivals uint64
-	served   map[Sender]time.Time // when the wait of each account last restarted
-	reviewed []Wait               // the result of the last review
-	crowded  time.Time            // when a review last found a crowd
-	longest  time.Time            // since when reviewed[0] has been the longest wait
-	stale    bool                 // the result of the last review
+	served   map[track]time.Time // when each wait last restarted
+	turns    map[turn]time.Time  // when each was last seen in a final block
+	reviewed []Wait              // the result of the last review
+	crowded  [lanes]time.Time    // when a review last found a crowd in each lane
+	longest  time.Time           // since when reviewed[0] has been the longest wait
+	stale    bool                // the result of the last review
+}
+
+// A track is an account's transactions in one lane.
+type track struct {
+	account Sender
+	lane    lane
+}
+
+func (it *Item) track() track { return track{it.account(), it.lane()} }
+
+// A turn is the room that a transaction takes in a block.
+type turn struct {
+	track
+	cost uint64
 }
 
 type held struct {
@@ -46,7 +62,12 @@ type held struct {
 
 // NewBacklog returns an empty backlog. A transaction is overdue once it has been held for the time patience.
 func NewBacklog(patience time.Duration) *Backlog {
-	return &Backlog{patience: patience, held: map[ledger.Hash]*held{}, served: map[Sender]time.Time{}}
+	return &Backlog{
+		patience: patience,
+		held:     map[ledger.Hash]*held{},
+		served:   map[track]time.Time{},
+		turns:    map[turn]time.Time{},
+	}
 }
 
 // account returns the sender without its key.
@@ -84,11 +105,15 @@ func (b *Backlog) Has(id ledger.Hash) bool {
 	return b.held[id] != nil
 }
 
-// Served records that a transaction of the sender's account has become final, whichever member accepted it.
-func (b *Backlog) Served(s Sender, now time.Time) {
+// Served records that a final block has given a turn to a valid transaction, whichever member accepted it. That
+// restarts the waits of its account.
+func (b *Backlog) Served(it Item, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.served[s.account()] = now
+	for l := range lanes {
+		b.served[track{it.account(), l}] = now
+	}
+	b.turns[turn{it.track(), it.cost()}] = now
 }
 
 // oldestFirst returns the held transactions in their order of arrival. The caller must hold b.mu.
@@ -97,30 +122,31 @@ func (b *Backlog) oldestFirst() []*held {
 }
 
 // Since returns the transactions that have been held since the given time or longer, in the order for sending. Each
-// account's oldest comes first, with the name of this member in Item.OldestAt. The others follow in a fair order.
+// account's oldest in each lane comes first, with the name of this member in Item.OldestAt. The others follow in a fair
+// order.
 func (b *Backlog) Since(t time.Time, member string) []Item {
 	b.mu.Lock()
 	all := b.oldestFirst()
 	b.mu.Unlock()
 	var oldest, others Queue
-	seen := map[Sender]bool{}
+	seen := map[track]bool{}
 	for _, h := range all {
 		it := h.Item
 		switch {
 		case h.since.After(t):
-		case seen[it.account()]:
+		case seen[it.track()]:
 			others.Add(it)
 		default:
 			it.OldestAt = member
 			oldest.Add(it)
 		}
-		seen[it.account()] = true
+		seen[it.track()] = true
 	}
 	return append(oldest.drain(), others.drain()...)
 }
 
-// A Wait is an account's oldest transaction, and the time for which it has been held while none of the account's
-// transactions became final.
+// A Wait is an account's oldest transaction in one lane, and the time for which it has been held while none of the
+// account's transactions became final.
 //
 // The wait restarts when that transaction leaves the backlog, because a leader with a full queue need not have kept the
 // account's other transactions. A wait that has already made statuses stale goes on.
@@ -134,58 +160,100 @@ type Wait struct {
 // A Review is what a member concludes from its backlog.
 type Review struct {
 	Held  int    // the number of transactions
-	Waits []Wait // one for each account, the longest first
-	// Overdue is the transaction with which the member must ask for another leader, or nil. It belongs to the account
-	// that has waited longest, if that wait is itself too long, so that the other members see the same wait.
+	Waits []Wait // one for each account and lane, the longest first
+	// Overdue is the transaction with which the member must ask for another leader, or nil. It belongs to Worst, if
+	// that wait is itself too long, so that the other members see the same wait.
 	Overdue *Item
 	Stale   bool // An account has waited so long that a member with peers must stop the time in its cosignatures.
+	Worst   Wait // the longest wait that makes statuses stale, or else the longest of all
 }
 
 // Review measures the waits at the time now.
 func (b *Backlog) Review(now time.Time) Review {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	all := b.oldestFirst()
+	r := Review{Held: len(all), Waits: b.measure(all, now)}
+	b.findCrowds(r.Waits, now)
+	if len(r.Waits) == 0 || len(b.reviewed) == 0 || r.Waits[0].track() != b.reviewed[0].track() {
+		b.longest = now
+	}
+	b.reviewed = r.Waits
+	b.stale = false
+	if len(all) == 0 {
+		return r
+	}
+
+	r.Worst = r.Waits[0]
+	for i, w := range r.Waits {
+		inCrowd := now.Sub(b.crowded[w.lane()]) <= w.For
+		urged := i == 0 && now.Sub(b.longest) >= longestFor*b.patience
+		if w.For >= staleAfter*b.patience && (!inCrowd || urged) {
+			r.Worst = w
+			r.Stale = true
+			break
+		}
+	}
+	b.stale = r.Stale
+	switch {
+	case r.Worst.For >= b.patience:
+		r.Overdue = &r.Worst.Item
+	case now.Sub(all[0].since) >= b.patience:
+		r.Overdue = &all[0].Item
+	}
+	return r
+}
+
+// measure returns the waits, the longest first, for the result of oldestFirst. The caller must hold b.mu.
+func (b *Backlog) measure(all []*held, now time.Time) []Wait {
 	for _, w := range b.reviewed {
 		h := b.held[w.ID]
 		goesOn := b.stale && w.For >= staleAfter*b.patience
 		if !goesOn && (h == nil || h.arrival != w.arrival) {
-			b.served[w.account()] = now
+			b.served[w.track()] = now
 		}
 	}
-	all := b.oldestFirst()
-	r := Review{Held: len(all)}
-	busy := map[Sender]time.Time{}
+	var waits []Wait
+	waiting := map[track]time.Time{}
 	for _, h := range all {
-		if _, seen := busy[h.account()]; !seen {
-			busy[h.account()] = b.served[h.account()]
-			r.Waits = append(r.Waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(busy[h.account()])), h.arrival})
+		if _, seen := waiting[h.track()]; seen {
+			continue
 		}
+		restarted := b.served[h.track()]
+		waiting[h.track()] = restarted
+		waits = append(waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(restarted)), h.arrival})
+	}
+	b.served = waiting
+	slices.SortStableFunc(waits, func(x, y Wait) int { return cmp.Compare(y.For, x.For) })
+	return waits
+}
+
+// findCrowds records which lanes have a crowd at the time now. The caller must hold b.mu.
+func (b *Backlog) findCrowds(waits []Wait, now time.Time) {
+	largest := map[track]uint64{}
+	for _, w := range waits {
+		largest[w.track()] = w.cost()
 	}
 	// An account that sends to other members shows only when it is served.
-	for account, at := range b.served {
-		if now.Sub(at).Abs() < staleAfter*b.patience {
-			busy[account] = at
+	for t, at := range b.turns {
+		if now.Sub(at).Abs() >= staleAfter*b.patience {
+			delete(b.turns, t)
+			continue
+		}
+		largest[t.track] = max(largest[t.track], t.cost)
+	}
+	busy := map[Sender]bool{}
+	var load [lanes]uint64
+	for s, cost := range largest {
+		busy[s.account] = true
+		load[s.lane] += cost
+	}
+	if len(busy) >= crowdSize {
+		b.crowded[largeLane] = now
+	}
+	for _, l := range []lane{deviceLane, registeredLane} {
+		if load[l] >= l.crowdCost() {
+			b.crowded[l] = now
 		}
 	}
-	b.served = busy
-	if len(busy) >= crowdSize {
-		b.crowded = now
-	}
-	slices.SortStableFunc(r.Waits, func(x, y Wait) int { return cmp.Compare(y.For, x.For) })
-	if len(r.Waits) == 0 || len(b.reviewed) == 0 || r.Waits[0].account() != b.reviewed[0].account() {
-		b.longest = now
-	}
-	switch {
-	case len(all) == 0:
-	case r.Waits[0].For >= b.patience:
-		r.Overdue = &r.Waits[0].Item
-		inCrowd := now.Sub(b.crowded) <= r.Waits[0].For
-		excused := inCrowd && now.Sub(b.longest) < longestFor*b.patience
-		r.Stale = r.Waits[0].For >= staleAfter*b.patience && !excused
-	case now.Sub(all[0].since) >= b.patience:
-		r.Overdue = &all[0].Item
-	}
-	b.reviewed = r.Waits
-	b.stale = r.Stale
-	return r
 }

@@ -119,6 +119,9 @@ func TestPromise(t *testing.T) {
 	for _, members := range sizes {
 		for _, c := range crowds {
 			t.Run(fmt.Sprintf("%d members, a crowd %+v", members, c), func(t *testing.T) {
+				if !c.oneMember {
+					testtier.Soak(t)
+				}
 				t.Parallel()
 				for seed := first; seed <= first+seeds/10; seed++ {
 					runCrowd(t, seed, members, c)
@@ -369,7 +372,7 @@ func (s *simulation) finalise(block []Item) {
 		s.final[it.ID] = true
 		for _, m := range s.honest {
 			m.backlog.Remove(it.ID)
-			m.backlog.Served(it.Sender, s.clock(m))
+			m.backlog.Served(it, s.clock(m))
 		}
 	}
 	for i, p := range s.probes {

@@ -80,7 +80,11 @@ func (s *simulation) runVendor(leader *simMember) {
 	}
 	for i, sender := range vendorSenders {
 		if s.probes[ownProbe+i] == nil {
-			it := s.made.of(sender, []string{"tiny", "bytes"}[s.rng.IntN(2)])
+			shapes := []string{"tiny", "bytes"}
+			if s.crowd.accounts > 0 {
+				shapes[1] = "quarter" // A large one may wait for the whole crowd.
+			}
+			it := s.made.of(sender, shapes[s.rng.IntN(2)])
 			p := &probe{Item: it, at: s.anyHonest(), since: s.now}
 			s.probes[ownProbe+i] = p
 			s.recheck(p.at)
@@ -167,6 +171,9 @@ func (s *simulation) execute(block []Item) (logged []Item) {
 		}
 		if _, junk := s.vendor.sent[it.ID]; junk && s.vendor.fate == spoiled && i > 0 {
 			s.vendor.changed++
+			for _, m := range s.honest {
+				m.backlog.Served(it, s.clock(m))
+			}
 			continue
 		}
 		it.Sender = sender

@@ -28,7 +28,10 @@ const (
 
 // A Sender names the three shares that a transaction counts against. Two accounts are the same only if their
 // organisations are the same too.
-type Sender struct{ Org, Account, Key string }
+type Sender struct {
+	Org, Account, Key string
+	Device            bool // The account is one of devices. An organisation has only five others.
+}
 
 // An Item is a transaction that a member has checked, with what a [Queue] must know about it.
 type Item struct {
@@ -40,7 +43,8 @@ type Item struct {
 	Revokes bool   // It has a revocation, which need not take effect.
 
 	Expires ledger.Millis // 0 if only the state can tell whether it has expired
-	// OldestAt names the member that sends the transaction, if it is its account's oldest in that member's [Backlog].
+	// OldestAt names the member that sends the transaction, if it is its account's oldest small or oldest large one in
+	// that member's [Backlog].
 	OldestAt string
 }
 
@@ -68,6 +72,8 @@ type Queue struct {
 	blocks  uint64 // how many blocks in a row have left transactions behind
 
 	urged []urged // at most one for each member, in the order in which the members get their turns
+
+	small [lanes]smallLane // The element for largeLane stays empty.
 }
 
 // An urged is the transaction with which a member has last asked for another leader.
@@ -96,7 +102,7 @@ type flow struct {
 
 	byAge    list.List              // an account's transactions, the oldest first
 	place    *list.Element          // a transaction's element in that list
-	oldestAt map[string]ledger.Hash // an account's oldest transaction at each member
+	oldestAt map[string]ledger.Hash // an account's oldest large transaction at each member
 }
 
 // Add adds a transaction, unless the queue has its id already. If the queue is then over its capacity, Add evicts
@@ -143,6 +149,7 @@ func (q *Queue) Clear() {
 	q.leaves = nil
 	q.carried = nil
 	q.blocks = 0
+	q.small = [lanes]smallLane{}
 }
 
 // Len returns the number of transactions.
@@ -174,6 +181,11 @@ func (q *Queue) insert(it Item) {
 		}
 	}
 	if it.OldestAt == "" {
+		return
+	}
+	if it.lane() != largeLane {
+		q.events++
+		q.small[it.lane()].add(it, q.events)
 		return
 	}
 	account := leaf.account()

@@ -29,13 +29,16 @@ func (x *items) of(sender, shape string) Item {
 	}
 	x.count++
 	name := strings.Split(sender, "/")
-	it := Item{Raw: x.zeros[:300], Weight: 2, Sender: Sender{name[0], name[1], name[2]}}
+	it := Item{Raw: x.zeros[:300], Weight: 2, Sender: Sender{Org: name[0], Account: name[1], Key: name[2]}}
+	it.Device = strings.HasPrefix(it.Account, "holder")
 	binary.BigEndian.PutUint64(it.ID[:], x.count)
 	switch shape {
 	case "bytes":
 		it.Raw = x.zeros
 	case "half":
 		it.Raw = x.zeros[:blockBytes/2+1]
+	case "quarter":
+		it.Raw = x.zeros[:blockBytes/4]
 	case "weight":
 		it.Weight = ledger.MaxBlockWeight
 	case "work":
@@ -360,10 +363,10 @@ func TestBacklogReview(t *testing.T) {
 	b.Add(busy, at(0))
 	check(9, nil, false)
 	b.Add(busy, at(9)) // Sending it again does not restart the wait.
-	b.Served(Sender{"acme", "line", "another key"}, at(9))
+	b.Served(Item{Sender: Sender{Org: "acme", Account: "line", Key: "another key"}}, at(9))
 	check(10, &busy, false)
 	b.Add(censored, at(10))
-	b.Served(busy.Sender, at(65))
+	b.Served(busy, at(65))
 	check(69, &censored, false)
 	check(70, &censored, true)
 	b.Remove(censored.ID)

@@ -47,7 +47,8 @@ type Source func(Check) ([]Item, error)
 //
 // While transactions are left behind, every fourth block begins with an extra turn for the valid transaction that has
 // waited longest. Nothing that arrives later can overtake it, and nothing in its block can make it invalid. Halfway
-// between two such blocks, one of the transactions from [Queue.Urge] gets a turn of the same kind.
+// between two such blocks, one of the transactions from [Queue.Urge] gets a turn of the same kind. The block after
+// that begins with the small transactions for which the members wait.
 func (q *Queue) Take(check Check) ([]Item, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -62,12 +63,21 @@ func (q *Queue) Take(check Check) ([]Item, error) {
 		if err := b.giveUrgedTurn(); err != nil {
 			return nil, err
 		}
+	case extraTurnEvery - 1:
+		if err := b.giveLaneTurn(&q.small[deviceLane], deviceShare); err != nil {
+			return nil, err
+		}
+		clear(b.orgs) // The devices' invalid transactions must not keep their vendor out of the other lane.
+		if err := b.giveLaneTurn(&q.small[registeredLane], blockCost); err != nil {
+			return nil, err
+		}
 	}
 	if err := b.giveTurns(); err != nil {
 		return nil, err
 	}
 	if len(q.leaves) == 0 {
 		q.blocks = 0
+		q.small = [lanes]smallLane{}
 	}
 	return b.items, nil
 }
@@ -79,6 +89,7 @@ type filling struct {
 
 	items               []Item
 	bytes, weight, work uint64
+	cost                uint64
 
 	// These have the cost of the transactions that were checked in vain.
 	orgs     map[string]uint64
@@ -204,9 +215,14 @@ func (b *filling) validate(leaf *flow) (bool, error) {
 	default:
 		return true, nil
 	}
+	b.waste(it)
+	return false, nil
+}
+
+// waste records that a transaction was checked in vain.
+func (b *filling) waste(it Item) {
 	b.orgs[it.Org] += it.cost()
 	b.accounts[it.account()] += it.cost()
-	return false, nil
 }
 
 func (b *filling) checkUnlocked(it Item) (Sender, error) {
@@ -226,10 +242,12 @@ func (b *filling) fits(it *Item) bool {
 // add moves a transaction from the queue to the block.
 func (b *filling) add(it *Item) {
 	b.queue.remove(it.ID)
+	b.queue.small[it.lane()].served(it.account())
 	b.items = append(b.items, *it)
 	b.bytes += uint64(len(it.Raw))
 	b.weight += it.Weight
 	b.work += it.Work
+	b.cost += it.cost()
 }
 
 // drain removes and returns all transactions in the queue's fair order.
