@@ -22,9 +22,11 @@ type Membership struct {
 }
 
 // Policy returns the trust policy for the current members and log, of the same kind as the client's.
-// expires is in seconds since 1970.
-func (m *Membership) Policy(expires int64) *tlog.Policy {
-	return m.Set.PolicyOfKind(m.postQuantum, m.Epoch.Tree().Log(), expires)
+// It lasts for the time valid from the time issued.
+func (m *Membership) Policy(issued time.Time, valid time.Duration) *tlog.Policy {
+	p := m.Set.PolicyOfKind(m.postQuantum, m.Epoch.Tree().Log(), 0)
+	p.SetValidity(issued, valid)
+	return p
 }
 
 // Membership returns the evidence for renewing a trust policy. It succeeds only if a quorum of the current members
@@ -134,7 +136,7 @@ func membershipAt(trust *verify.Trust, receipt []byte, now time.Time, maxAge tim
 // newTrust returns the Trust for a policy, which must not have expired unless cfg allows that.
 func (cfg Config) newTrust(p *tlog.Policy) (*verify.Trust, error) {
 	if cfg.AllowExpired {
-		return verify.NewTrust(p, time.Time{}) // Each use of the policy checks its expiry again.
+		return verify.NewTrust(p, time.Unix(p.Issued, 0)) // Each use of the policy checks its dates again.
 	}
 	return verify.NewTrust(p, cfg.Now())
 }

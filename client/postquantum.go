@@ -25,7 +25,9 @@ func (c *Client) UsePostQuantum(ctx context.Context) error {
 	}
 	old := base.File()
 	_, log, _ := tlog.LogNumber(old.Origin)
-	return c.SetPolicy(own.Members().PolicyOfKind(true, log, old.Expires))
+	next := own.Members().PolicyOfKind(true, log, old.Expires)
+	next.Issued = old.Issued
+	return c.SetPolicy(next)
 }
 
 // addHandovers completes a chain for a post-quantum policy. It fetches the handover to each member set after base's.

@@ -243,7 +243,8 @@ func (r *request) showRefusal(e *reason.Error) int {
 
 // policyFile serves the trust policy of the current member set, as this node reports it.
 func policyFile(r *request) error {
-	p := r.members.PolicyUntil(r.read.channel.Log, r.now.Add(ledger.PolicyLifetime).Unix())
+	p := r.members.PolicyUntil(r.read.channel.Log, 0)
+	p.SetValidity(r.now, ledger.PolicyLifetime)
 	r.media, r.body = "text/plain; charset=utf-8", p.Format()
 	return nil
 }

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -42,13 +43,23 @@ func NewTrust(p *tlog.Policy, now time.Time) (*Trust, error) {
 }
 
 // Usable returns an error with the code reason.PolicyExpired if the policy has expired at now. The other methods do not
-// check the expiry, so a program that keeps a Trust must call Usable before each use.
+// check the expiry, so a program that keeps a Trust must call Usable before each use. A policy that was issued more
+// than a day after now counts as expired, because nobody can tell its age.
 func (t *Trust) Usable(now time.Time) error {
 	p := t.file
 	if p.ExpiredAt(now.Unix()) {
 		return reason.New(reason.PolicyExpired, "on %s", time.Unix(p.Expires, 0).UTC().Format(time.RFC3339))
 	}
+	if p.MisdatedAt(now.Unix()) {
+		return reason.New(reason.PolicyExpired, "%s", DescribeMisdated(p, now))
+	}
 	return nil
+}
+
+// DescribeMisdated returns the start of an error message about a policy for which [tlog.Policy.MisdatedAt] holds.
+func DescribeMisdated(p *tlog.Policy, now time.Time) string {
+	return fmt.Sprintf("the trust policy is dated %s, so it is from a clock that was ahead of this one; check that today is %s",
+		time.Unix(p.Issued, 0).UTC().Format(time.RFC3339), now.UTC().Format(time.DateOnly))
 }
 
 // Follow verifies a chain of member sets and returns a Trust for its last set. The chain must include the set that the
@@ -131,6 +142,7 @@ func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 		set:    last,
 		links:  links[len(links)-len(sets):],
 	}
+	out.newest.Issued = base.Issued
 	if len(sets) > 1 {
 		out.before = sets[len(sets)-2].PolicyOfKind(postQuantum, log, 0)
 	}

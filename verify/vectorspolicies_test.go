@@ -232,6 +232,11 @@ func (s *suite) terms() {
 		"#\u00a0quorate: expires\n")
 	set("the greatest number", "good", "# quorate: member-set 18446744073709551615 "+hash+"\n")
 	set("past its expiry", "policy-expired", "# quorate: expires "+second(now)+"\n")
+	issued := func(t int64) string { return "# quorate: issued " + second(t) + "\n" }
+	set("issued a day ahead", "good", issued(now+86400)+expires)
+	set("issued more than a day ahead", "policy-expired", issued(now+86401))
+	set("issued twice", "bad-policy", issued(now)+issued(now))
+	set("issued in 1970", "bad-policy", issued(0))
 	set("long past its expiry", "policy-expired", "# quorate: expires 1970-01-01T00:00:01Z\n")
 	s.add("terms: past its expiry, and too small a quorum", "policy-breaks-quorum", func(v *vector) {
 		v.Policy = []byte("# quorate: expires 2020-01-01T00:00:00Z\n" + strings.Replace(good, "members 3",

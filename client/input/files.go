@@ -11,22 +11,16 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
 
-// ReadPolicy reads a trust policy file and checks that it can be used now. A policy that is [Misdated] counts as
-// expired.
+// ReadPolicy reads a trust policy file and checks that it can be used now.
 func ReadPolicy(path string) (*tlog.Policy, error) {
 	p, err := ParsePolicyFile(path)
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
-	if Misdated(p, now) {
-		return nil, reason.New(reason.PolicyExpired, "%s: %s", path, DescribeMisdated(p, now))
-	}
-	if _, err := verify.NewTrust(p, now); err != nil {
+	if _, err := verify.NewTrust(p, time.Now()); err != nil {
 		return nil, fmt.Errorf("policy %s: %w", path, err)
 	}
 	return p, nil

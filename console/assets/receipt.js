@@ -74,7 +74,7 @@ function parsePolicy(text) {
       groups.set(name, { needed: k === "all" ? members.length : k === "any" ? 1 : Number(k), members });
     } else if (word === "quorum") quorum = groups.get(args[0]);
     else if (word === "#" && args[0] === "quorate:") {
-      need(["member-set", "expires"].includes(args[1]) && !terms.has(args[1]), "bad-policy");
+      need(["member-set", "issued", "expires"].includes(args[1]) && !terms.has(args[1]), "bad-policy");
       terms.set(args[1], args.slice(2));
     } else need(word === "" || word.startsWith("#"), "bad-policy");
   }
@@ -168,6 +168,7 @@ function publishedIn(entry) {
 export async function verifyReceipt(policyText, receiptText, certificate, index, now) {
   const policy = parsing("bad-policy", () => parsePolicy(policyText));
   need(!policy.terms.has("expires") || now < Date.parse(policy.terms.get("expires")[0]), "policy-expired");
+  need(!policy.terms.has("issued") || now >= Date.parse(policy.terms.get("issued")[0]) - 86400e3, "policy-expired");
   const proof = parsing("bad-proof-file", () => parseProof(receiptText));
   const entry = parsing("bad-extra", () => {
     const extra = decodeCBOR(proof.extra);

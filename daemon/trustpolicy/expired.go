@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // reportTimeout is how long [Keeper.Reports] waits for the nodes.
@@ -112,8 +113,8 @@ func (k *Keeper) repair(ctx context.Context) error {
 		flags += " --reader " + input.Quote(k.cfg.ReaderName)
 	}
 	cause := "the trust policy expired on " + k.current.expiry()
-	if input.Misdated(k.current.policy, k.now()) {
-		cause = input.DescribeMisdated(k.current.policy, k.now())
+	if k.current.policy.MisdatedAt(k.now().Unix()) {
+		cause = verify.DescribeMisdated(k.current.policy, k.now())
 	} else if k.current.expiry() > k.now().UTC().Format(time.RFC3339) {
 		cause += ", by an earlier reading of this machine's clock"
 	}

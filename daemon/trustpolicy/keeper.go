@@ -168,7 +168,7 @@ func (k *Keeper) load() error {
 // Client returns the client that always has the current policy.
 func (k *Keeper) Client() *client.Client { return k.client }
 
-// Policy returns the current policy.
+// Policy returns the current policy without its issue date, which the Keeper has checked.
 func (k *Keeper) Policy() *tlog.Policy { return k.client.Trust().File() }
 
 func (k *Keeper) now() time.Time { return k.cfg.Client.Now() }
@@ -267,17 +267,20 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	}
 	k.asked = now
 	k.learnNodes(ctx, m.Set)
-	next := m.Policy(renewedExpiry(now, m.Epoch.AsOf))
+	next := m.Policy(renewalDate(now, m.Epoch.AsOf), ledger.PolicyLifetime)
 	if !worthStoring(old, next) {
 		return nil
 	}
 	return k.use(sourced{policy: next, source: k.current.source}, "renewed the trust policy")
 }
 
-// renewedExpiry returns the expiry of a renewed policy, in seconds since 1970. The year starts at the time that the
-// members attested to, so repeating one answer gains nothing.
-func renewedExpiry(now, attested time.Time) int64 {
-	return min(now.Unix(), attested.Unix()) + int64(ledger.PolicyLifetime/time.Second)
+// renewalDate returns when the year of a renewed policy starts. That is no later than the time that the members
+// attested to, so repeating one answer gains nothing.
+func renewalDate(now, attested time.Time) time.Time {
+	if attested.Before(now) {
+		return attested
+	}
+	return now
 }
 
 // worthStoring reports whether a renewal changes enough. An earlier expiry counts too, because the old one may be from

@@ -77,7 +77,13 @@ func worldOf(t *testing.T, c *ledgertest.Consortium) *world {
 
 // issue returns the policy that a member would issue now.
 func (w *world) issue() *tlog.Policy {
-	return w.set.PolicyUntil(0, w.clock.Now().Add(ledger.PolicyLifetime).Unix())
+	return w.issueAt(w.clock.Now(), ledger.PolicyLifetime)
+}
+
+func (w *world) issueAt(issued time.Time, valid time.Duration) *tlog.Policy {
+	p := w.set.PolicyUntil(0, 0)
+	p.SetValidity(issued, valid)
+	return p
 }
 
 func (w *world) install(p *tlog.Policy) {
@@ -316,7 +322,7 @@ func TestInstalledFile(t *testing.T) {
 		}, false},
 		"an expired policy": {func(w *world) *tlog.Policy { return other.PolicyUntil(0, 1) }, false},
 		"a later expiry": {func(w *world) *tlog.Policy {
-			return w.set.PolicyUntil(0, input.PolicyExpiry(w.clock.Now(), 9000*day))
+			return w.issueAt(w.clock.Now(), 9000*day)
 		}, true},
 		"a new bootstrap": {func(w *world) *tlog.Policy {
 			return other.PolicyUntil(0, w.issue().Expires)
@@ -340,6 +346,7 @@ func TestInstalledFile(t *testing.T) {
 			}
 			restarted := w.open()
 			_ = k.Renew(t.Context()) // It reports the nodes.
+			want.Issued = 0 // The keeper checks that date itself.
 			for _, k := range []*trustpolicy.Keeper{restarted, k, w.open()} {
 				if got := k.Policy().Format(); !bytes.Equal(got, want.Format()) {
 					t.Errorf("the policy in use is\n%s\nwant\n%s", got, want.Format())

@@ -33,7 +33,8 @@ func (d *NodeData) renewal(old *tlog.Policy, now time.Time) *tlog.Policy {
 	if d == nil || d.Set.ByName(d.Member) == nil || now.Sub(d.AsOf).Abs() > maxEvidence {
 		return nil
 	}
-	next := d.Set.PolicyOfKind(old.PostQuantum(), d.Log, renewedExpiry(now, d.AsOf))
+	next := d.Set.PolicyOfKind(old.PostQuantum(), d.Log, 0)
+	next.SetValidity(renewalDate(now, d.AsOf), ledger.PolicyLifetime)
 	if old.Set == nil || !old.Covers(next.Origin) || next.Set.Number < old.Set.Number {
 		return nil
 	}

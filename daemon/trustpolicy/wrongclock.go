@@ -14,6 +14,7 @@ const voidExpiry = 1
 // void returns a copy of p that has expired by every clock, also for other programs that read it from a file.
 func void(p *tlog.Policy) *tlog.Policy {
 	voided := *p
+	voided.Issued = 0
 	voided.Expires = voidExpiry
 	return &voided
 }
@@ -81,13 +82,16 @@ func (k *Keeper) applyClock() error {
 //
 // A renewal needs an unexpired policy, so one wrong clock can put it at most a year ahead. While such a renewal still
 // looks misdated, it is therefore less than a year old, and the nodes may correct it. A fetched file has no such bound.
+// The result has no issue date, because the client would otherwise refuse to verify that correction.
 func usable(p *tlog.Policy, file string, now time.Time) *tlog.Policy {
-	if !input.Misdated(p, now) {
-		return p
+	undated := *p
+	undated.Issued = 0
+	if !p.MisdatedAt(now.Unix()) {
+		return &undated
 	}
 	configured, err := input.ParsePolicyFile(file)
-	if err != nil || input.Misdated(configured, now) || input.Misdated(p, now.Add(ledger.PolicyLifetime)) {
+	if err != nil || configured.MisdatedAt(now.Unix()) || p.MisdatedAt(now.Add(ledger.PolicyLifetime).Unix()) {
 		return void(p)
 	}
-	return p
+	return &undated
 }

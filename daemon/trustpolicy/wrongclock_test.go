@@ -141,11 +141,13 @@ func TestWrongClockOrLongLife(t *testing.T) {
 		{time.Now(), ledger.PolicyLifetime, reason.Accepted},
 		{time.Now(), 100 * ledger.PolicyLifetime, reason.Accepted},
 		{ahead, ledger.PolicyLifetime, reason.PolicyExpired},
+		{ahead, 30 * day, reason.PolicyExpired},
+		{ahead, 10 * ledger.PolicyLifetime, reason.PolicyExpired},
 		{ahead.Truncate(day), ledger.PolicyLifetime, reason.PolicyExpired},
 	} {
 		w := newWorld(t)
 		w.cfg.Client.Now = time.Now
-		w.install(w.set.PolicyUntil(0, input.PolicyExpiry(x.issued, x.valid)))
+		w.install(w.issueAt(x.issued, x.valid))
 		_, err := input.ReadPolicy(w.cfg.File)
 		w.want(err, x.want)
 		w.want(w.open().CheckExpiry(t.Context()), x.want)

@@ -47,3 +47,38 @@ func TestBeyondTheRetention(t *testing.T) {
 	w.check("afterwards", w.machines, afterAWrongClock)
 	w.must(ca, "withdraw kept.pem; within 10 prints 'kept.pem: revoked' service_ocsp kept.pem")
 }
+
+// TestKeptStatus keeps a good status from a clock that was ahead, and shows it when its date has come and the device is
+// revoked. It deceives a verifier with the old policy, but none that knows of the rotation which the guide asks for.
+func TestKeptStatus(t *testing.T) {
+	testtier.Soak(t)
+	harness.Uses(t)
+	for _, peer := range []string{"bash", "faketime", "openssl", "curl", "jq", "python3"} {
+		testtier.Peer(t, peer)
+	}
+	programs := t.TempDir()
+	testkit.Check(t, harness.BuildWithClock("quorate", filepath.Join(programs, "quorate")))
+	w := newWorld(t, programs)
+	ca := &machine{org: "ca", port: testkit.Must(freeport.Range(10))}
+	ca.row = row{name: "ca", daemon: serve, probes: "recall", sole: true}
+	w.add(ca)
+	w.must(ca, "init --vendor; cp org/state/policy old.policy; cp org/state/policy new.policy")
+	w.start(ca)
+	w.check("on the first day", w.machines, nil)
+	w.must(ca, "publish board")
+
+	w.stop(ca)
+	w.setClocks(200*day, w.machines)
+	w.start(ca)
+	w.must(ca, "within 60 quorate cert status --save kept.status board/cert.pem")
+	w.setClocks(0, w.machines)
+	w.check("afterwards", w.machines, afterAWrongClock)
+	w.must(ca, "quorate gov member rotate --config org/quorate.json $GOVERNANCE --yes; revoke board")
+	w.must(ca, "quorate policy update --policy new.policy")
+
+	w.stop(ca)
+	w.setClocks(200*day, w.machines)
+	const replay = "quorate cert verify --status-proof kept.status board/cert.pem --policy "
+	w.must(ca, replay+"old.policy")
+	w.must(ca, "prints no-log-signature "+replay+"new.policy")
+}

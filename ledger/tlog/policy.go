@@ -36,6 +36,7 @@ type Policy struct {
 
 	// These fields come from "# quorate:" comment lines, which other tools ignore. See policyterms.go.
 	Set     *PolicySet // the member set that the policy represents; if nil, later sets cannot be verified
+	Issued  int64      // when it was written or renewed, in seconds since 1970; 0 means unknown
 	Expires int64      // expiry in seconds since 1970; 0 means never
 }
 

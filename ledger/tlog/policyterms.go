@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// Terms extend c2sp.org/tlog-policy with two settings that it lacks:
+// Terms extend c2sp.org/tlog-policy with three settings that it lacks:
 //
 //	# quorate: member-set <number> <SHA-256 of the document, 64 hex digits>
+//	# quorate: issued <time, RFC 3339, UTC, whole seconds>
 //	# quorate: expires <time, RFC 3339, UTC, whole seconds>
 //
 // They are comments because other parsers skip comments but reject unknown keywords. The same file therefore works with
@@ -39,9 +40,11 @@ func (p *Policy) comment(line string, words []string) error {
 	case len(args) == 3 && args[0] == "member-set":
 		return p.setTerm(args[1], args[2])
 	case len(args) == 2 && args[0] == "expires":
-		return p.expiryTerm(args[1])
+		return timeTerm(&p.Expires, "expires", args[1])
+	case len(args) == 2 && args[0] == "issued":
+		return timeTerm(&p.Issued, "issued", args[1])
 	}
-	return errors.New("unknown term: want member-set or expires")
+	return errors.New("unknown term: want member-set, issued or expires")
 }
 
 func (p *Policy) setTerm(number, hash string) error {
@@ -59,15 +62,16 @@ func (p *Policy) setTerm(number, hash string) error {
 	return nil
 }
 
-func (p *Policy) expiryTerm(text string) error {
+// timeTerm stores the time of the named term in seconds.
+func timeTerm(seconds *int64, name, text string) error {
 	t, err := time.Parse(time.RFC3339, text)
 	switch {
-	case p.Expires != 0:
-		return errors.New("a second expires term")
+	case *seconds != 0:
+		return fmt.Errorf("a second %s term", name)
 	case err != nil || t.UTC().Format(time.RFC3339) != text || t.Unix() <= 0:
-		return fmt.Errorf("invalid expiry %.40q: want an RFC 3339 time in UTC", text)
+		return fmt.Errorf("invalid %s term %.40q: want an RFC 3339 time in UTC", name, text)
 	}
-	p.Expires = t.Unix()
+	*seconds = t.Unix()
 	return nil
 }
 
@@ -76,6 +80,9 @@ func (p *Policy) formatTerms(line func(words ...string)) {
 	if p.Set != nil {
 		line("#", termPrefix, "member-set", strconv.FormatUint(p.Set.Number, 10), hex.EncodeToString(p.Set.Hash[:]))
 	}
+	if p.Issued != 0 {
+		line("#", termPrefix, "issued", time.Unix(p.Issued, 0).UTC().Format(time.RFC3339))
+	}
 	if p.Expires != 0 {
 		line("#", termPrefix, "expires", time.Unix(p.Expires, 0).UTC().Format(time.RFC3339))
 	}
@@ -83,3 +90,16 @@ func (p *Policy) formatTerms(line func(words ...string)) {
 
 // ExpiredAt reports whether the policy has expired at the given time, in seconds since 1970.
 func (p *Policy) ExpiredAt(seconds int64) bool { return p.Expires != 0 && seconds >= p.Expires }
+
+// SetValidity dates the policy, so that it lasts for the time valid from the time issued.
+func (p *Policy) SetValidity(issued time.Time, valid time.Duration) {
+	p.Issued = issued.Unix()
+	p.Expires = issued.Add(valid).Unix()
+}
+
+// MisdatedAt reports whether the policy was issued more than a day after the given time, in seconds since 1970. One of
+// the two clocks is then wrong, so the policy may be older than its expiry allows.
+func (p *Policy) MisdatedAt(seconds int64) bool {
+	const day = 24 * 60 * 60
+	return p.Issued != 0 && p.Issued > seconds+day
+}

@@ -149,9 +149,9 @@ function numbered(origin) {
   return m !== null && BigInt(m[2]) <= MAX64 ? { channel: m[1], number: BigInt(m[2]) } : { channel: origin + "\n", number: 0n };
 }
 // term parses a "# quorate:" comment line of a trust policy into terms. The line gives the policy's member set or
-// the time at which the policy expires.
+// the time at which the policy was issued or expires.
 function term(words, terms) {
-  const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|expires (.*))$/.exec(words.join(" "));
+  const m = /^# quorate: (?:member-set ([0-9]+) ([0-9a-f]{64})|(?:issued|expires) (.*))$/.exec(words.join(" "));
   const name = words[2] === "member-set" ? "set" : words[2];
   need(!(name in terms), "twice");
   if (name === "set") {
@@ -161,7 +161,7 @@ function term(words, terms) {
   }
   const time = Date.parse(m[3]);
   need(time > 0 && new Date(time).toISOString().replace(".000Z", "Z") === m[3], "time");
-  terms.expires = time / 1000;
+  terms[name] = time / 1000;
 }
 function parsePolicy(raw, now) {
   const terms = {};
@@ -207,6 +207,7 @@ function parsePolicy(raw, now) {
   });
   need(3 * p.quorum > 2 * p.n, "policy-breaks-quorum");
   need(terms.expires === undefined || now < terms.expires, "policy-expired");
+  need(terms.issued === undefined || now >= terms.issued - 86400, "policy-expired");
   return p;
 }
 

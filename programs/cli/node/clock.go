@@ -12,7 +12,7 @@ import (
 )
 
 // replacePolicies is the advice after clocks that were ahead. An idle holder cannot notice the wrong date by itself.
-const replacePolicies = "Trust policies that were fetched or renewed with a wrong clock last too long. Once the ledger runs again, tell everybody who has one, also in a saved context, to replace it with quorate policy fetch."
+const replacePolicies = "Trust policies that were fetched or renewed with a wrong clock last too long. Once the ledger runs again, tell everybody who has one, also in a saved context, to replace it with quorate policy fetch. Each member must also run quorate gov member rotate, so that verifiers refuse the status proofs from that time."
 
 func newResetClock(service ServiceCheck) *cobra.Command {
 	var config, signer string

@@ -100,7 +100,7 @@ func writePolicy(
 		return nil, reason.New(reason.Stale, "the policy is for log %d, but the node shows the older, sealed log %d",
 			before, log)
 	}
-	next := now.Policy(input.PolicyExpiry(time.Now(), valid))
+	next := now.Policy(time.Now(), valid)
 	if err := next.Check(); err != nil {
 		return nil, err
 	}

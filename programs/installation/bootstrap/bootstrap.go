@@ -123,7 +123,9 @@ func (g *genesisFile) members() (n int) {
 // FirstPolicy returns the trust policy file for a channel's initial member set, valid for [ledger.PolicyLifetime] from
 // now.
 func FirstPolicy(set *ledger.MemberSet, now time.Time) []byte {
-	return set.PolicyUntil(0, now.Add(ledger.PolicyLifetime).Unix()).Format()
+	p := set.PolicyUntil(0, 0)
+	p.SetValidity(now, ledger.PolicyLifetime)
+	return p.Format()
 }
 
 // Names of the public files in a consortium's directory.

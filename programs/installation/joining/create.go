@@ -183,7 +183,7 @@ func (c *creation) fetchPolicy() error {
 	if err != nil {
 		return err
 	}
-	c.Ledger.Policy = now.Policy(time.Now().Add(ledger.PolicyLifetime).Unix())
+	c.Ledger.Policy = now.Policy(time.Now(), ledger.PolicyLifetime)
 	if c.client, err = client.New(c.Ledger); err != nil {
 		return err
 	}

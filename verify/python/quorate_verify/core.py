@@ -127,7 +127,7 @@ def numbered(origin):
 
 note_key_id = lambda name, typed: sha256(name.encode(), b"\n", typed)[:4]
 URL = r"(?=.{1,512}$)https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?([/?][!\"$-~]*)?"
-ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|expires (.{20}))"
+ISO, TERM = "%Y-%m-%dT%H:%M:%SZ", "# quorate: (?:member-set ([1-9][0-9]{0,19}) ([0-9a-f]{64})|(issued|expires) (.{20}))"
 
 
 @otherwise("bad-policy")
@@ -140,12 +140,12 @@ def parse_policy(data, now, bad="bad-policy"):
         need(key_name_ok(name) and id == note_key_id(name, key).hex(), bad)  # check
         return name, bytes.fromhex(id), key[1:]
     need(len(data) <= 65536 and data[-1:] == b"\n" and not re.search(rb"[\0-\x08\x0b-\x1f\x7f]", data), bad)  # check
-    terms = {3: 2**63}
+    terms = {}
     for line in filter(re.compile(rb"(?i)[ \t]*#[# \t]*quorate:").match, data.split(b"\n")):
         term = re.fullmatch(TERM, " ".join(re.findall("[^ \t]+", line.decode())))
-        need(int(term[1] or 1) < 2**64 and terms.get(term.lastindex, 2**63) == 2**63, bad)  # check
-        terms[term.lastindex] = term[2] or calendar.timegm(time.strptime(term[3], ISO))
-        need(not term[3] or terms[3] > 0 and time.strftime(ISO, time.gmtime(terms[3])) == term[3], bad)  # check
+        need(int(term[1] or 1) < 2**64 and term[3] not in terms, bad)  # check
+        terms[term[3]] = value = term[2] or calendar.timegm(time.strptime(term[4], ISO))
+        need(not term[4] or value > 0 and time.strftime(ISO, time.gmtime(value)) == term[4], bad)  # check
     logs, witnesses, groups, chosen, keywords = [], [], [], [], "log witness group quorum all any none".split()
     quorums = {**dict.fromkeys(keywords), "none": (0, [])}
     for line in filter(re.compile(rb"[ \t]*[^ \t#]").match, data.split(b"\n")):
@@ -173,7 +173,7 @@ def parse_policy(data, now, bad="bad-policy"):
     need(len({len(x[2]) for x in witnesses}) <= 1, bad)  # check
     need(len({x[0] for x in witnesses}) == n and len({x[2] for x in keys}) == len(keys), bad)  # check
     need(3 * q > 2 * n, "policy-breaks-quorum")  # check
-    need(now < terms[3], "policy-expired")  # check
+    need(terms.get("issued", now) - 86400 <= now < terms.get("expires", 2**63), "policy-expired")  # check
     return logs, witnesses, q
 
 
