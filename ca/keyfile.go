@@ -133,6 +133,20 @@ func ReadLeakedSigner(path string) (crypto.Signer, error) {
 	return findSigner(path, data, nil)
 }
 
+// IsEncryptedKey reports whether the content of a file has an encrypted key that [ReadEncryptedSigner] would read.
+func IsEncryptedKey(data []byte) bool {
+	for block, rest := pem.Decode(plainText(data)); block != nil; block, rest = pem.Decode(rest) {
+		if isEncrypted(block) {
+			return true
+		}
+	}
+	return isEncryptedPKCS8(data)
+}
+
+func isEncrypted(block *pem.Block) bool {
+	return block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"
+}
+
 // findSigner returns the one private key in the content of a file.
 func findSigner(path string, data []byte, passphrase func() ([]byte, error)) (crypto.Signer, error) {
 	var keys []*pem.Block
@@ -164,7 +178,7 @@ const maxFoundFile = 16 << 20
 
 // parseSigner reads a key from a PEM block, and decrypts it if necessary.
 func parseSigner(path string, block *pem.Block, passphrase func() ([]byte, error)) (crypto.Signer, error) {
-	encrypted := block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"
+	encrypted := isEncrypted(block)
 	if encrypted && passphrase != nil {
 		secret, err := passphrase()
 		if err != nil {

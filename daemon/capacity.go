@@ -44,9 +44,12 @@ const minDiskSpace = 16 << 20
 
 // CheckDisk returns an error that wraps syscall.ENOSPC if the file system of a directory is full. It returns nil if it
 // cannot tell. The error names no path, so that /readyz can show it.
-func CheckDisk(dir string) error {
-	if available, total, err := diskSpace(dir); err == nil && total > 0 && available < minDiskSpace {
-		return fmt.Errorf("the disk has less than %d MiB free: %w", minDiskSpace>>20, syscall.ENOSPC)
+func CheckDisk(dir string) error { return CheckRoom(dir, minDiskSpace) }
+
+// CheckRoom is like [CheckDisk] for a caller that needs a number of bytes.
+func CheckRoom(dir string, size int64) error {
+	if available, total, err := diskSpace(dir); err == nil && total > 0 && available < float64(size) {
+		return fmt.Errorf("the disk has less than %d MiB free: %w", (size+1<<20-1)>>20, syscall.ENOSPC)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@
 //
 // The package also keeps the credentials with which the operator's own systems enrol, and searches the journal.
 //
-// When the organisation moves to another ledger, uniting.go collects the new ids beside the journal, and one SQL
+// When the organisation unites with another ledger, uniting.go collects the new ids beside the journal, and one SQL
 // transaction applies them. A certificate that stays behind keeps its row with the log index 0, and package imported
 // keeps its status.
 package enroll
@@ -140,7 +140,7 @@ type Issued struct {
 	// Account is the id of the ACME account that ordered the certificate, or empty.
 	Account string
 	// Imported is set for a certificate that is not on the ledger. It is from before the move to Quorate, or has stayed
-	// behind in a move to another ledger.
+	// behind in uniting.
 	Imported bool
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// This file keeps the status of the service's own certificates that have stayed behind in a move to another ledger.
+// This file keeps the status of the service's own certificates that have stayed behind in uniting.
 // Their rows stay in the journal with the log index 0, so they renew as before, and a compromised key still leads to
 // their renewals. Their revocations are stored with those of the imported certificates, from where CRLs and OCSP
 // get them.
@@ -84,7 +84,7 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(entries))
 	if to := l.s.cfg.Destination; to != nil {
 		for some := range slices.Chunk(entries, ledger.OperationsFor(len(to.Admins))) {
-			if err := MoveOf(l.s).revokeThere(ctx, some); err != nil {
+			if err := UnitingOf(l.s).revokeThere(ctx, some); err != nil {
 				return nil, err
 			}
 		}

@@ -79,7 +79,7 @@ func (e *entry) revokeLater(ctx context.Context, s *Service, c *Client, cause er
 		}
 	})
 	if err == nil && c == nil && errors.Is(cause, errNoAdmins) {
-		return reason.New(reason.Moving, "CRLs and OCSP now have the certificate as revoked, but only quorate join can revoke it on the new ledger; stop the daemon, and run quorate join again")
+		return reason.New(reason.Uniting, "CRLs and OCSP now have the certificate as revoked, but only quorate unite can revoke it on the new ledger; stop the daemon, and run quorate unite again")
 	}
 	return cmp.Or[error](err, reason.New(reason.LedgerUnavailable,
 		"the certificate is not revoked yet; the service repeats the revocation until it is final"))

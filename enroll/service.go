@@ -71,7 +71,7 @@ type Config struct {
 	Trail *audittrail.Trail
 	// Outbound is the policy for the CRLs of foreign CAs.
 	Outbound outbound.Policy
-	// Destination is not nil while the operator moves to another ledger.
+	// Destination is not nil while the operator unites with another ledger.
 	Destination *Destination
 	// Logger receives the failures of background work. Nil discards them.
 	Logger *slog.Logger

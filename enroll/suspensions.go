@@ -18,7 +18,7 @@ func followSuspensions(
 	statuses map[uint64]*client.VerifiedStatus, devices map[ledger.Hash]*client.Device,
 ) error {
 	if s.cfg.Destination != nil {
-		return nil // The ledger takes no more changes during a move.
+		return nil // The ledger takes no more changes during uniting.
 	}
 	var items []client.Revocation
 	for _, e := range entries {

@@ -1,7 +1,6 @@
 package enroll
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -16,11 +15,12 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// This file moves the journal to another ledger. The journal keeps the old ledger's ids and log indexes until [Switch],
-// so a frozen service can go on reading that ledger. The tables moved_requests and moved_ids collect the new ones.
+// This file takes the journal to another ledger when its operator unites with that ledger. The steps are Settle, Copy
+// and Switch, in that order. The journal keeps the old ledger's ids and log indexes until [Switch], so a frozen service
+// can go on reading that ledger. The tables moved_requests and moved_ids collect the new ones.
 
-// A Destination is the ledger to which the operator moves. A service that has one is frozen: it issues nothing, writes
-// nothing to its old ledger, and sends its revocations to the destination.
+// A Destination is the ledger with which the operator unites. A service that has one is frozen: it issues nothing,
+// writes nothing to its old ledger, and sends its revocations to the destination.
 type Destination struct {
 	Ledger   *client.Client
 	Operator ledger.OrgID // the id on that ledger
@@ -29,87 +29,50 @@ type Destination struct {
 	Admins []ledger.Signer
 }
 
-// A Move has the steps that take a service with a [Config.Destination] there.
-type Move struct{ s *Service }
+// A Uniting has the steps that take a service with a [Config.Destination] there.
+type Uniting struct{ s *Service }
 
-// MoveOf returns the Move of a service.
-func MoveOf(s *Service) Move { return Move{s} }
+// UnitingOf returns the Uniting of a service.
+func UnitingOf(s *Service) Uniting { return Uniting{s} }
 
-// errFrozen refuses a request for a certificate during a move.
-var errFrozen = fmt.Errorf("%w: the operator is moving to another ledger", ErrUnavailable)
+// errFrozen refuses a request for a certificate during uniting.
+var errFrozen = fmt.Errorf("%w: the operator is uniting with another ledger", ErrUnavailable)
 
 // errNoAdmins is why a frozen service without admin keys cannot finish a revocation that it has listed.
-var errNoAdmins = fmt.Errorf("%w: only quorate join has the admin keys that revoke on the new ledger; run it again",
+var errNoAdmins = fmt.Errorf("%w: only quorate unite has the admin keys that revoke on the new ledger; run it again",
 	ErrUnavailable)
 
-// revokeThere revokes certificates at the destination, whether it has them or not. The advance status comes first,
-// because it binds a publication that is on its way.
-func (m Move) revokeThere(ctx context.Context, entries []*entry) error {
-	to := m.s.cfg.Destination
-	if len(to.Admins) == 0 {
-		return errNoAdmins
+// Settle records in the journal what the mirror has, and schedules the revocations that follow from it. A signed
+// certificate that the old ledger lacks stays pending, and the service publishes it after uniting.
+func (u Uniting) Settle(ctx context.Context) error {
+	settlePage := func(state *mirror.State, entries []*entry) error { return u.markPublished(ctx, state, entries) }
+	if err := u.s.journal.eachPage(ctx, u.s.cfg.Mirror, settlePage, `state = $2`, string(stateSigned)); err != nil {
+		return err
 	}
-	bodies := make([][]byte, len(entries))
-	for i, e := range entries {
-		bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{Owner: to.Operator,
-			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(e.cert.RawTBSCertificate),
-			Reason: e.revokeFor})
-	}
-	result, err := to.Ledger.Operate(ctx, bodies, ledger.EachAlone, m.s.cfg.Now(), to.Admins...)
+	err := u.s.cfg.Mirror.Read(func(state *mirror.State) error { return u.s.recordChanges(ctx, state) })
 	if err != nil {
 		return err
 	}
-	var changes []client.StatusChange
-	for i, e := range entries {
-		found, err := to.Ledger.Find(ctx, e.der)
-		switch code := result.Verdicts[i].Code; {
-		case err == nil:
-			changes = append(changes, client.StatusChange{Of: found.LogIndex, StatusChange: ledger.StatusChange{
-				Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: e.key, LogIndex: &found.LogIndex,
-				Reason: e.revokeFor}})
-		case !errors.Is(err, ledger.ErrNotFound):
-			return err
-		case !isRevoked(code):
-			return reason.New(code, "the new ledger refused to revoke certificate %x", e.cert.SerialNumber)
-		}
-	}
-	if len(changes) == 0 {
-		return nil
-	}
-	changed, err := to.Ledger.Change(ctx, changes, m.s.cfg.Now(), to.Admins...)
-	for _, c := range changed {
-		if !isRevoked(c.Code) {
-			return reason.New(c.Code, "the new ledger refused a revocation")
-		}
-	}
-	return err
+	return drain(ctx, u.s.recheckCertificates)
 }
 
-// Settle records in the journal what the mirror has, and schedules the revocations that follow from it. A signed
-// certificate that the old ledger lacks stays pending, and the service publishes it after the move.
-func (m Move) Settle(ctx context.Context) error {
-	err := m.s.journal.eachPage(ctx, m.s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
-		var published []*entry
-		for _, e := range entries {
-			c, err := state.Lookup(ledger.Sum(e.der))
-			if err != nil {
-				return err
-			}
-			if c != nil {
-				e.next, e.logIndex, e.recheck = statePublished, c.Index, true
-				published = append(published, e)
-			}
+// markPublished records which of some signed certificates the old ledger has.
+func (u Uniting) markPublished(ctx context.Context, state *mirror.State, entries []*entry) error {
+	var published []*entry
+	for _, e := range entries {
+		c, err := state.Lookup(ledger.Sum(e.der))
+		if err != nil {
+			return err
 		}
-		return m.s.journal.advance(ctx, published, stateSigned, m.s.cfg.Now())
-	}, `state = $2`, string(stateSigned))
-	if err != nil {
-		return err
+		if c == nil {
+			continue
+		}
+		e.next = statePublished
+		e.logIndex = c.Index
+		e.recheck = true
+		published = append(published, e)
 	}
-	err = m.s.cfg.Mirror.Read(func(state *mirror.State) error { return m.s.recordChanges(ctx, state) })
-	if err != nil {
-		return err
-	}
-	return drain(ctx, m.s.recheckCertificates)
+	return u.s.journal.advance(ctx, published, stateSigned, u.s.cfg.Now())
 }
 
 // Copy publishes the valid certificates at the destination, which has the devices, the CAs and the old ledger's
@@ -117,31 +80,27 @@ func (m Move) Settle(ctx context.Context) error {
 // left receives each valid certificate that the destination has refused. to must not activate devices.
 //
 // Call Settle first. Copy can be repeated, and then tries the refused certificates again.
-func (m Move) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
-	if err := cmp.Or(m.translateDevices(ctx), m.s.journal.write(ctx, forgetRefusals)); err != nil {
+func (u Uniting) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
+	if err := u.s.journal.write(ctx, forgetRefusals); err != nil {
 		return fmt.Errorf("preparing the journal: %w", err)
 	}
-	err := m.s.journal.eachPage(ctx, m.s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
-		valid, err := m.keepRevoked(ctx, state, entries)
+	if err := u.translateDevices(ctx); err != nil {
+		return fmt.Errorf("recording the devices' new ids: %w", err)
+	}
+	copyPage := func(state *mirror.State, entries []*entry) error {
+		valid, err := u.keepRevoked(ctx, state, entries)
 		if err != nil {
 			return err
 		}
-		return m.publishThere(ctx, to, valid)
-	}, `state = 'published' AND not_after > $2
-		AND NOT EXISTS (SELECT 1 FROM moved_requests m WHERE m.id = enroll_requests.id)`,
-		m.s.cfg.Now().Add(-crl.MaxLifetime).UnixMilli()) // A CRL lists a certificate once more after its expiry.
-	for after, more := "", err == nil; more; {
-		var rows [][3]string
-		rows, err = store.Collect(ctx, m.s.cfg.DB, func(r *[3]string) []any { return []any{&r[0], &r[1], &r[2]} },
-			`SELECT id, serial, why FROM moved_requests JOIN enroll_requests USING (id)
-			WHERE id > $1 AND why <> '' ORDER BY id LIMIT $2`, after, store.MaxBatch)
-		for _, r := range rows {
-			left("operator certificate "+r[1], r[2])
-			after = r[0]
-		}
-		more = len(rows) > 0
+		return u.publishThere(ctx, to, valid)
 	}
-	return err
+	const notCopied = `state = 'published' AND not_after > $2
+		AND NOT EXISTS (SELECT 1 FROM moved_requests m WHERE m.id = enroll_requests.id)`
+	oldestExpiry := u.s.cfg.Now().Add(-crl.MaxLifetime) // A CRL lists a certificate once more after its expiry.
+	if err := u.s.journal.eachPage(ctx, u.s.cfg.Mirror, copyPage, notCopied, oldestExpiry.UnixMilli()); err != nil {
+		return err
+	}
+	return u.reportRefusals(ctx, left)
 }
 
 // forgetRefusals undoes what an earlier run has recorded for the certificates that the destination refused, because the
@@ -154,29 +113,38 @@ func forgetRefusals(t *store.Tx) {
 }
 
 // translateDevices records the new id of every device that the database names. An id contains that of the owner.
-func (m Move) translateDevices(ctx context.Context) error {
-	_, err := m.s.cfg.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id) SELECT device FROM enroll_requests
+func (u Uniting) translateDevices(ctx context.Context) error {
+	_, err := u.s.cfg.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id) SELECT device FROM enroll_requests
 		WHERE device <> '' UNION SELECT device FROM enroll_compromised_keys WHERE device <> '' ON CONFLICT DO NOTHING`)
-	for after := ""; err == nil; {
-		var ids []ledger.Hash
-		ids, err = store.Collect(ctx, m.s.cfg.DB, func(id *ledger.Hash) []any { return []any{(*hashColumn)(id)} },
+	if err != nil {
+		return err
+	}
+	after := ""
+	for {
+		ids, err := store.Collect(ctx, u.s.cfg.DB, func(id *ledger.Hash) []any { return []any{(*hashColumn)(id)} },
 			`SELECT old_id FROM moved_ids WHERE old_id > $1 AND new_id = '' ORDER BY old_id LIMIT $2`,
 			after, store.MaxBatch)
+		if err != nil {
+			return err
+		}
 		if len(ids) == 0 {
-			break
+			return nil
 		}
-		var devices []*client.Device
-		if devices, err = m.s.cfg.Ledger.Devices(ctx, ids); err != nil {
-			break
+		devices, err := u.s.cfg.Ledger.Devices(ctx, ids)
+		if err != nil {
+			return err
 		}
-		after, err = hashText(ids[len(ids)-1]), m.s.journal.write(ctx, func(t *store.Tx) {
+		err = u.s.journal.write(ctx, func(t *store.Tx) {
 			for i, d := range devices {
-				t.Change(`UPDATE moved_ids SET new_id = $2 WHERE old_id = $1`,
-					hashText(ids[i]), hashText(deviceUnder(m.s.cfg.Destination.Operator, ids[i], d)))
+				newID := deviceUnder(u.s.cfg.Destination.Operator, ids[i], d)
+				t.Change(`UPDATE moved_ids SET new_id = $2 WHERE old_id = $1`, hashText(ids[i]), hashText(newID))
 			}
 		})
+		if err != nil {
+			return err
+		}
+		after = hashText(ids[len(ids)-1])
 	}
-	return err
 }
 
 // deviceUnder returns the id that a device has under another owner. A device that was never published keeps its id.
@@ -196,115 +164,126 @@ func deviceUnder(owner ledger.OrgID, id ledger.Hash, d *client.Device) ledger.Ha
 type candidate struct {
 	*entry
 	old *mirror.Certificate
+
+	keyThere ledger.Hash    // names its device at the destination; zero without a device
+	outcome  client.Outcome // of its publication there
 }
 
 // keepRevoked stores the revocations among some entries, with the old ledger's dates and reasons. It returns the
 // certificates that are neither revoked nor expired.
-func (m Move) keepRevoked(ctx context.Context, state *mirror.State, entries []*entry) ([]candidate, error) {
-	var valid, revoked []candidate
+func (u Uniting) keepRevoked(ctx context.Context, state *mirror.State, entries []*entry) ([]*candidate, error) {
+	var valid, revoked []*candidate
 	var scheduled []*entry
-	now := m.s.cfg.Now()
+	now := u.s.cfg.Now()
 	for _, e := range entries {
 		old, err := state.Lookup(ledger.Sum(e.der))
-		if err == nil {
-			e.cert, err = x509.ParseCertificate(e.der)
+		if err != nil {
+			return nil, fmt.Errorf("looking up the certificate of request %s: %w", e.id, err)
+		}
+		if e.cert, err = x509.ParseCertificate(e.der); err != nil {
+			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 		switch {
-		case err != nil:
-			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		case old != nil && old.Status == ledger.Revoked:
-			revoked = append(revoked, candidate{e, old})
+			revoked = append(revoked, &candidate{entry: e, old: old})
 		case e.revoked || e.revokeFor != 0:
 			scheduled = append(scheduled, e)
 		case old != nil && now.Before(old.NotAfter):
-			valid = append(valid, candidate{e, old})
+			valid = append(valid, &candidate{entry: e, old: old})
 		}
 	}
 	if len(scheduled) > 0 { // An interrupted run may have published one of them.
-		if _, err := m.s.revoke(ctx, scheduled); err != nil {
+		if _, err := u.s.revoke(ctx, scheduled); err != nil {
 			return nil, err
 		}
 	}
-	return valid, m.s.journal.write(ctx, func(t *store.Tx) {
+	err := u.s.journal.write(ctx, func(t *store.Tx) {
 		for _, c := range revoked {
-			m.s.local.list(t, c.entry, c.old.Reason, c.old.Since)
+			u.s.local.list(t, c.entry, c.old.Reason, c.old.Since)
 			setRevoked(t, `id = $1`, c.id)
 		}
 	})
+	return valid, err
 }
 
 // publishThere publishes certificates at the destination, and records the log index of each or why it has none. A node
 // can deny a device, so only the ledger's verified results decide.
-func (m Move) publishThere(ctx context.Context, to Publisher, all []candidate) error {
+func (u Uniting) publishThere(ctx context.Context, to Publisher, all []*candidate) error {
 	ids := make([]ledger.Hash, len(all))
 	for i, c := range all {
 		ids[i] = c.device
 	}
-	devices, err := m.s.cfg.Ledger.Devices(ctx, ids)
+	devices, err := u.s.cfg.Ledger.Devices(ctx, ids)
 	if err != nil {
 		return err
 	}
-	outcomes, keys := make([]client.Outcome, len(all)), make([]ledger.Hash, len(all))
-	for attempt := range 2 {
-		var items []client.Issuance
-		var at []int
-		for i, c := range all {
-			if attempt == 0 || outcomes[i].Code == reason.UnknownTarget || outcomes[i].Code == reason.NotTheHolder {
-				keys[i] = keysUnder(m.s.cfg.Destination.Operator, c.device, devices[i])[attempt]
-				items, at = append(items, client.Issuance{
-					Certificate: c.der, CA: c.issuer, Evidence: ledger.Sum(c.evidence), Device: keys[i],
-				}), append(at, i)
-			}
-		}
-		answers, err := to.Issue(ctx, items)
-		for k, answer := range answers {
-			outcomes[at[k]], err = answer, cmp.Or(err, undecided(answer))
-		}
-		if err != nil {
-			return fmt.Errorf("publishing operator certificates: %w", err)
-		}
+	owner := u.s.cfg.Destination.Operator
+	for i, c := range all {
+		c.keyThere, _ = keysUnder(owner, c.device, devices[i])
 	}
-	if err := m.noteEndedDevices(ctx, keys, outcomes); err != nil {
+	if err := submitCandidates(ctx, to, all); err != nil {
 		return err
 	}
-	return m.s.journal.write(ctx, func(t *store.Tx) {
-		for i, c := range all {
-			m.recordMove(t, c, outcomes[i], keys[i])
+
+	// If the destination has not found a device, its key may have the other id there.
+	var again []*candidate
+	for i, c := range all {
+		if c.outcome.Code == reason.UnknownTarget || c.outcome.Code == reason.NotTheHolder {
+			_, c.keyThere = keysUnder(owner, c.device, devices[i])
+			again = append(again, c)
+		}
+	}
+	if err := submitCandidates(ctx, to, again); err != nil {
+		return err
+	}
+
+	if err := u.noteEndedDevices(ctx, all); err != nil {
+		return err
+	}
+	return u.s.journal.write(ctx, func(t *store.Tx) {
+		for _, c := range all {
+			u.recordOutcome(t, c)
 		}
 	})
 }
 
-// noteEndedDevices changes a refusal into reason.NoValidCertificate if the destination proves that the device is
-// revoked. The ledger names only the first fault of a certificate, and checks the device after the CA and the names.
-func (m Move) noteEndedDevices(ctx context.Context, keys []ledger.Hash, outcomes []client.Outcome) error {
-	if !slices.ContainsFunc(outcomes, func(o client.Outcome) bool { return !o.Code.OK() }) {
-		return nil
-	}
-	devices, err := m.s.cfg.Destination.Ledger.Devices(ctx, keys)
-	for i, d := range devices {
-		if d != nil && d.Status == ledger.Revoked && !outcomes[i].Code.OK() {
-			outcomes[i].Code = reason.NoValidCertificate
-		}
-	}
-	return err
-}
-
-// keysUnder returns the two ids that a device's key can have under another owner, the likelier one first. Which one it
-// has depends on whether its first publication there has proved possession. Both are zero if d is nil.
-func keysUnder(owner ledger.OrgID, id ledger.Hash, d *client.Device) [2]ledger.Hash {
+// keysUnder returns the two ids that a device's key can have under another owner. Which one it has depends on whether
+// its first publication there has proved possession. Both are zero if d is nil.
+func keysUnder(owner ledger.OrgID, id ledger.Hash, d *client.Device) (likely, other ledger.Hash) {
 	switch {
 	case d == nil:
-		return [2]ledger.Hash{}
+		return ledger.Hash{}, ledger.Hash{}
 	case d.Foreign:
 		key := ledger.ForeignID(deviceUnder(owner, id, d), d.KeyID)
-		return [2]ledger.Hash{key, key}
+		return key, key
 	case d.Key != d.KeyID:
-		return [2]ledger.Hash{ledger.UnprovenID(owner, d.KeyID), d.KeyID}
+		return ledger.UnprovenID(owner, d.KeyID), d.KeyID
 	}
-	return [2]ledger.Hash{d.KeyID, ledger.UnprovenID(owner, d.KeyID)}
+	return d.KeyID, ledger.UnprovenID(owner, d.KeyID)
 }
 
-// undecided returns an error for an outcome that says nothing about the certificate. The move must then be repeated.
+// submitCandidates sends certificates to the destination, and sets the outcome of each.
+func submitCandidates(ctx context.Context, to Publisher, all []*candidate) error {
+	items := make([]client.Issuance, len(all))
+	for i, c := range all {
+		items[i] = client.Issuance{
+			Certificate: c.der, CA: c.issuer, Evidence: ledger.Sum(c.evidence), Device: c.keyThere,
+		}
+	}
+	outcomes, err := to.Issue(ctx, items)
+	if err != nil {
+		return fmt.Errorf("publishing operator certificates: %w", err)
+	}
+	for i, outcome := range outcomes {
+		if err := undecided(outcome); err != nil {
+			return fmt.Errorf("publishing operator certificates: %w", err)
+		}
+		all[i].outcome = outcome
+	}
+	return nil
+}
+
+// undecided returns an error for an outcome that says nothing about the certificate. Uniting must then be repeated.
 func undecided(o client.Outcome) error {
 	switch o.Code {
 	case reason.QuotaDay, reason.QuotaTotal, reason.AllowanceUsed, reason.OrganisationState, reason.NotApplied,
@@ -314,25 +293,53 @@ func undecided(o client.Outcome) error {
 	return o.Err
 }
 
-// recordMove records what the destination has decided about a certificate. key names its device there.
-func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, key ledger.Hash) {
-	index, why := uint64(0), ""
-	switch {
+// noteEndedDevices changes a refusal into reason.NoValidCertificate if the destination proves that the device is
+// revoked. The ledger names only the first fault of a certificate, and checks the device after the CA and the names.
+func (u Uniting) noteEndedDevices(ctx context.Context, all []*candidate) error {
+	var refused []*candidate
+	var keys []ledger.Hash
+	for _, c := range all {
+		if !c.outcome.Code.OK() {
+			refused = append(refused, c)
+			keys = append(keys, c.keyThere)
+		}
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	devices, err := u.s.cfg.Destination.Ledger.Devices(ctx, keys)
+	if err != nil {
+		return err
+	}
+	for i, d := range devices {
+		if d != nil && d.Status == ledger.Revoked {
+			refused[i].outcome.Code = reason.NoValidCertificate
+		}
+	}
+	return nil
+}
+
+// recordOutcome records what the destination has decided about a certificate.
+func (u Uniting) recordOutcome(t *store.Tx, c *candidate) {
+	var index uint64
+	var why string
+	switch o := c.outcome; {
 	case o.Code.OK():
-		if index = o.Found.LogIndex; c.isDevice() {
+		index = o.Found.LogIndex
+		if c.isDevice() {
 			t.Change(`INSERT INTO moved_ids (old_id, new_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
-				hashText(c.deviceKey), hashText(key))
+				hashText(c.deviceKey), hashText(c.keyThere))
 		}
 	case o.Code == reason.KeyBlocklisted:
 		why = "the new ledger has its key as compromised, so the service has revoked it"
-		m.s.local.list(t, c.entry, reasonKeyCompromise, m.s.cfg.Now())
+		u.s.local.list(t, c.entry, reasonKeyCompromise, u.s.cfg.Now())
 		setRevoked(t, `id = $1`, c.id)
 	case c.old.Status == ledger.Suspended:
 		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
-		m.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
+		u.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
 	case concernsDevice(o.Code): // The device can still enrol anew.
 		why = "its device is not good and activated on the new ledger, so the service has suspended it"
-		m.s.local.list(t, c.entry, ledger.CertificateHold, m.s.cfg.Now())
+		u.s.local.list(t, c.entry, ledger.CertificateHold, u.s.cfg.Now())
 	default:
 		why = fmt.Sprintf("the new ledger refuses it (%s); it stays valid in CRLs and OCSP", o.Code)
 	}
@@ -350,34 +357,113 @@ func concernsDevice(code reason.Code) bool {
 	}, code)
 }
 
-// Switch gives the journal of a stopped service the ids and log indexes that [Move.Copy] has recorded. It must run
+// reportRefusals calls left for each certificate that the destination has refused.
+func (u Uniting) reportRefusals(ctx context.Context, left func(what, why string)) error {
+	type row struct{ id, serial, why string }
+	after := ""
+	for {
+		rows, err := store.Collect(ctx, u.s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.serial, &r.why} },
+			`SELECT id, serial, why FROM moved_requests JOIN enroll_requests USING (id)
+			WHERE id > $1 AND why <> '' ORDER BY id LIMIT $2`, after, store.MaxBatch)
+		if err != nil {
+			return err
+		}
+		if len(rows) == 0 {
+			return nil
+		}
+		for _, r := range rows {
+			left("operator certificate "+r.serial, r.why)
+		}
+		after = rows[len(rows)-1].id
+	}
+}
+
+// Switch gives the journal of a stopped service the ids and log indexes that [Uniting.Copy] has recorded. It must run
 // exactly once.
 func Switch(t *store.Tx) {
-	moved := func(column string) string {
+	newID := func(column string) string {
 		return `COALESCE((SELECT new_id FROM moved_ids WHERE old_id = ` + column + ` AND new_id <> ''), ` + column + `)`
 	}
 	// A foreign device's publication names the old operator, and the new ledger has the device already.
 	t.Change(`UPDATE enroll_requests SET recheck = 0, publication = NULL,
 		log_index = CASE WHEN state = 'published' THEN
 			COALESCE((SELECT log_index FROM moved_requests m WHERE m.id = enroll_requests.id), 0) END,
-		party = CASE WHEN device = '' THEN party ELSE '` + devicePrefix + `' || ` + moved("device") + ` END,
-		device = ` + moved("device") + `, device_key = ` + moved("device_key"))
-	t.Change(`UPDATE enroll_compromised_keys SET device = ` + moved("device"))
-	t.Change(`UPDATE foreign_devices SET id = ` + moved("id"))
+		party = CASE WHEN device = '' THEN party ELSE '` + devicePrefix + `' || ` + newID("device") + ` END,
+		device = ` + newID("device") + `, device_key = ` + newID("device_key"))
+	t.Change(`UPDATE enroll_compromised_keys SET device = ` + newID("device"))
+	t.Change(`UPDATE foreign_devices SET id = ` + newID("id"))
 	t.Change(`DELETE FROM enroll_position`)
-	forgetMove(t)
+	forgetUniting(t)
 }
 
-// Stay undoes a move that the owner has given up before anything was published. It schedules the revocations that only
-// the destination has got. It does nothing if there was no such move.
+// Stay takes the journal back to its ledger if uniting has ended before anything was published. It schedules the
+// revocations that only the destination has got. It does nothing if the service was never frozen.
 func Stay(t *store.Tx) {
 	t.Change(`UPDATE enroll_requests SET revoked = 0, retry_at = 0,
 		revoke_for = (SELECT revoke_for FROM moved_requests m WHERE m.id = enroll_requests.id)
 		WHERE id IN (SELECT id FROM moved_requests WHERE revoke_for > 0)`)
-	forgetMove(t)
+	forgetUniting(t)
 }
 
-func forgetMove(t *store.Tx) {
+func forgetUniting(t *store.Tx) {
 	t.Change(`DELETE FROM moved_requests`)
 	t.Change(`DELETE FROM moved_ids`)
+}
+
+// revokeThere revokes certificates at the destination, whether it has them or not. A frozen service calls it at any
+// step. The advance status comes first, because it binds a publication that is on its way.
+func (u Uniting) revokeThere(ctx context.Context, entries []*entry) error {
+	to := u.s.cfg.Destination
+	if len(to.Admins) == 0 {
+		return errNoAdmins
+	}
+	bodies := make([][]byte, len(entries))
+	for i, e := range entries {
+		bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+			Owner:  to.Operator,
+			Action: ledger.Revoke,
+			Scope:  ledger.ScopeCertificate,
+			Target: ledger.Sum(e.cert.RawTBSCertificate),
+			Reason: e.revokeFor,
+		})
+	}
+	inAdvance, err := to.Ledger.Operate(ctx, bodies, ledger.EachAlone, u.s.cfg.Now(), to.Admins...)
+	if err != nil {
+		return err
+	}
+
+	// A certificate that the destination has already needs an ordinary revocation.
+	var changes []client.StatusChange
+	for i, e := range entries {
+		found, err := to.Ledger.Find(ctx, e.der)
+		if errors.Is(err, ledger.ErrNotFound) {
+			if code := inAdvance.Verdicts[i].Code; !isRevoked(code) {
+				return reason.New(code, "the new ledger refused to revoke certificate %x", e.cert.SerialNumber)
+			}
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		changes = append(changes, client.StatusChange{Of: found.LogIndex, StatusChange: ledger.StatusChange{
+			Action:   ledger.Revoke,
+			Scope:    ledger.ScopeCertificate,
+			Target:   e.key,
+			LogIndex: &found.LogIndex,
+			Reason:   e.revokeFor,
+		}})
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	changed, err := to.Ledger.Change(ctx, changes, u.s.cfg.Now(), to.Admins...)
+	if err != nil {
+		return err
+	}
+	for _, c := range changed {
+		if !isRevoked(c.Code) {
+			return reason.New(c.Code, "the new ledger refused a revocation")
+		}
+	}
+	return nil
 }

@@ -176,8 +176,8 @@ var (
 		"The service cannot write to its database.")
 	DatabaseTooNew = code(1635, "database-too-new",
 		"A newer release has migrated the database. Run that release, or restore a backup from before the upgrade.")
-	CannotMove = code(1626, "cannot-move",
-		"The organisation cannot move to the other ledger as it is. Nothing has changed.")
+	CannotUnite = code(1626, "cannot-unite",
+		"The organisation cannot unite with the other ledger as it is. Nothing has changed.")
 )
 
 // Templates and the inventory (1660-1679).

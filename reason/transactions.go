@@ -246,8 +246,8 @@ var (
 		"The signer's daily allowance in bytes is used up, or the signer is a revoked device. See quorate org list. Wait until the allowance recovers, or raise it with quorate org update --allowance-mib.")
 	Halted = code(530, "halted",
 		"This node crashed twice in one block, and has halted. See its /readyz, or use another node.")
-	Moving = code(531, "moving",
-		"The organisation is moving to another ledger, so this one takes no more transactions. Send them to the new ledger.")
+	Uniting = code(531, "uniting",
+		"The organisation is uniting with another ledger, so this one takes no more transactions. Send them to the new ledger.")
 	PostQuantumBehind = code(580, "post-quantum-behind",
 		"This node has no checkpoint that a quorum has cosigned with ML-DSA. Retry, or use another node.")
 )

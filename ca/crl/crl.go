@@ -188,7 +188,7 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		if e.Since.After(list.ThisUpdate) {
 			e.Since = list.ThisUpdate
 		}
-		// A revocation during a move to another ledger is imported too. The ledger may have only a suspension.
+		// A revocation during uniting is imported too. The ledger may have only a suspension.
 		if i, listed := place[e.Serial.String()]; listed {
 			list.RevokedCertificateEntries[i] = e.encode()
 			return

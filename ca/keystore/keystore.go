@@ -111,6 +111,11 @@ func Open(name string) (crypto.Signer, error) {
 // Create generates a key and stores it, in a file with mode 0600 or inside a token. RSA keys have 3072 bits. A PKCS#11
 // URI needs both id and object. If the key exists, the error wraps fs.ErrExist and the key is left alone.
 func Create(name string, kind profile.KeyKind) (crypto.Signer, error) {
+	return CreateEncrypted(name, kind, nil)
+}
+
+// CreateEncrypted is like [Create], but encrypts a key file unless the passphrase is empty.
+func CreateEncrypted(name string, kind profile.KeyKind, passphrase []byte) (crypto.Signer, error) {
 	if isCard(name) {
 		return createOnCard(name, kind)
 	}
@@ -128,7 +133,7 @@ func Create(name string, kind profile.KeyKind) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := ca.WriteKey(path, key); err != nil {
+	if err := Write(path, key, passphrase); err != nil {
 		return nil, err
 	}
 	return key, nil

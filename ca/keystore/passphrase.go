@@ -2,6 +2,7 @@ package keystore
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
@@ -12,6 +13,9 @@ import (
 	"go.step.sm/crypto/kms/uri"
 	"go.step.sm/crypto/pemutil"
 	"golang.org/x/term"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // Encrypt encrypts a key file from [Create] with a passphrase, as PKCS#8 with PBKDF2 and AES-256 (RFC 8018). It
@@ -34,8 +38,52 @@ func Encrypt(path string, passphrase []byte) error {
 	return errors.Join(pem.Encode(f, block), f.Sync(), f.Close())
 }
 
-// passphrase returns the passphrase of the key file at path, which name refers to.
-func passphrase(name, path string) ([]byte, error) {
+// Write writes a key to a new file with the mode 0600. Unless the passphrase is empty, the key is encrypted as by
+// [Encrypt] before it reaches the disk. If the file exists, the error wraps fs.ErrExist.
+func Write(path string, key crypto.Signer, passphrase []byte) error {
+	if len(passphrase) == 0 {
+		return ca.WriteKey(path, key)
+	}
+	der, err := ca.MarshalKey(key)
+	if err != nil {
+		return fmt.Errorf("writing key %s: %w", path, err)
+	}
+	block, err := pemutil.EncryptPKCS8PrivateKey(rand.Reader, der, passphrase, x509.PEMCipherAES256)
+	if err != nil {
+		return fmt.Errorf("encrypting %s: %w", path, err)
+	}
+	return durable.Create(path, pem.EncodeToMemory(block), 0o600)
+}
+
+// File returns the path of the file that a key's name refers to. It returns "" if the key is not in a file.
+func File(name string) string {
+	path, _ := filePath(name) // Opening or creating the key reports the error.
+	return path
+}
+
+// IsEncrypted reports whether a name refers to a file with an encrypted key. The file may be absent.
+func IsEncrypted(name string) (bool, error) {
+	const maxSize = 1 << 20
+	info, err := os.Stat(File(name))
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxSize {
+		return false, nil
+	}
+	data, err := os.ReadFile(File(name))
+	if err != nil {
+		return false, err
+	}
+	return ca.IsEncryptedKey(data), nil
+}
+
+// GivenPassphrase returns the passphrase that a key's URI or the environment names, and whether one of them does. The
+// name may be empty. It asks nobody.
+func GivenPassphrase(name string) (_ []byte, given bool, _ error) {
 	file, read := os.Getenv("QUORATE_KEY_PASSPHRASE_FILE"), os.ReadFile
 	if u, err := uri.Parse(name); IsURI(name) && err == nil && u.Get("pin-source") != "" {
 		file, read = u.Get("pin-source"), readSmall
@@ -43,10 +91,16 @@ func passphrase(name, path string) ([]byte, error) {
 	if file != "" {
 		data, err := read(file)
 		line, _, _ := bytes.Cut(data, []byte("\n"))
-		return bytes.TrimSuffix(line, []byte("\r")), err
+		return bytes.TrimSuffix(line, []byte("\r")), true, err
 	}
-	if secret := os.Getenv("QUORATE_KEY_PASSPHRASE"); secret != "" {
-		return []byte(secret), nil
+	secret := os.Getenv("QUORATE_KEY_PASSPHRASE")
+	return []byte(secret), secret != "", nil
+}
+
+// passphrase returns the passphrase of the key file at path, which name refers to.
+func passphrase(name, path string) ([]byte, error) {
+	if secret, given, err := GivenPassphrase(name); given {
+		return secret, err
 	}
 	stdin := int(os.Stdin.Fd())
 	if !term.IsTerminal(stdin) {

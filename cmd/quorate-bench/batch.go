@@ -259,7 +259,7 @@ func (b *bench) step(args ...string) (c cost, err error) {
 	return c, json.Unmarshal(out, &c)
 }
 
-// newStep returns the command that runs "batch ...", "restart DIR" or "move DIR URL...", and prints its cost.
+// newStep returns the command that runs "batch ...", "restart DIR" or "unite DIR URL...", and prints its cost.
 func newStep() *cobra.Command {
 	return &cobra.Command{Use: "step", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -268,10 +268,10 @@ func newStep() *cobra.Command {
 			switch args[0] {
 			case "restart":
 				members, err = startMembers(cmd.Context(), args[1], "127.0.0.1:0")
-			case "move":
+			case "unite":
 				members, err = startMembers(cmd.Context(), filepath.Join(args[1], "consortium"), "127.0.0.1:0")
 				if err == nil {
-					err = moveStep(cmd.Context(), members[0].Node, args[1], args[2:])
+					err = uniteStep(cmd.Context(), members[0].Node, args[1], args[2:])
 				}
 			default:
 				root := cli.Root(cli.Noun("quorate", "", batchcmd.New()))

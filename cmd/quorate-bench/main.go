@@ -32,7 +32,7 @@ func newBench() *cobra.Command {
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), childCommand("serve", 1, serviceChild))
 	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(),
 		childCommand("serve-bare", 1, bareChild), childCommand("serve-members", 2, memberChild))
-	cmd.AddCommand(newBenchHostile(), newBenchStart(), newBenchMove(), newBenchDistance(), newBenchSingle())
+	cmd.AddCommand(newBenchHostile(), newBenchStart(), newBenchUnite(), newBenchDistance(), newBenchSingle())
 	return cmd
 }
 

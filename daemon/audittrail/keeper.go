@@ -236,7 +236,7 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 		list[i] = map[string]any{"chain": h.Chain, "from": h.From, "size": h.Size, "hash": h.Hash[:], "time": h.Time}
 	}
 	// The database has the higher number if the consortium has continued from an older copy of the log, or if the
-	// organisation has moved to this ledger.
+	// organisation has united with this ledger.
 	arguments := map[string]any{
 		"trail":     k.cfg.Name,
 		"previous":  latest.Number,

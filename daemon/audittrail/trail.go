@@ -8,7 +8,7 @@
 // anchors all chains. A database that lacks the newest anchor's records has been restored; see restore.go. [Verify]
 // checks an export against the history of that value, and does not trust the service.
 //
-// After a restore, programs/operator/audit.go stops every component that needs the database. After a move to another
+// After a restore, programs/operator/audit.go stops every component that needs the database. After uniting with another
 // ledger, the first anchor there has the hash of a file with the old anchors.
 //
 // docs/guides/operator/audit.md says what this protects against.

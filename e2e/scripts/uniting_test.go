@@ -37,10 +37,11 @@ func TestUnitingGuide(t *testing.T) {
 	page := string(testkit.Must(os.ReadFile("../../docs/guides/uniting.md")))
 	story, rest, _ := strings.Cut(page, "The two services call each other")
 	login, recall, _ := strings.Cut(rest, "## Recall")
+	recall, _, _ = strings.Cut(recall, "## Special cases")
 	w.start("gateway", "python3 -m http.server -b 127.0.0.1 1883")
 	w.follow(story)
 	w.until("acme", "quorate cert status shipped/ACME-000002.pem", "verdict: revoked")
-	w.until("acme", "quorate batch submit --signer acme/offline/line.key lot.batch", "this lot has moved")
+	w.until("acme", "quorate batch submit --signer acme/offline/line.key lot.batch", "this lot has come")
 
 	w.must("switch", "cp ../op-one/app.json ../op-two; cp ../op-one/app.json ../shop")
 	w.must("shop", `mkdir .well-known
@@ -66,11 +67,39 @@ func TestUnitingGuide(t *testing.T) {
 	w.until("gateway", "ss -Htn state established sport :8883 | wc -l", `^0\n`)
 }
 
-// TestMoveKeepsTheClients moves a CA with real clients, and a vendor's lot.
-func TestMoveKeepsTheClients(t *testing.T) { runWithStepCA(t, "testdata/uniting.sh") }
+// TestUnitingKeepsTheClients unites a CA that has real clients, and a vendor's lot.
+func TestUnitingKeepsTheClients(t *testing.T) {
+	testtier.Soak(t)
+	runWithStepCA(t, "testdata/uniting.sh")
+}
 
-// TestMoveSurvivesKills kills the move again and again, each time a little later.
-func TestMoveSurvivesKills(t *testing.T) {
+// TestUnitingSurvivesKills kills the command again and again, each time a little later.
+func TestUnitingSurvivesKills(t *testing.T) {
 	testtier.Soak(t)
 	runWithStepCA(t, "testdata/uniting.sh", "KILLS=yes")
+}
+
+// TestUnitingHasNoDeadEnd interrupts uniting, takes something away, and finishes as the guide says.
+func TestUnitingHasNoDeadEnd(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name, settings string
+		inGate         bool
+	}{
+		{"directory", "LOSE=directory DISK=mount SEAT=yes", true},
+		{"directory with links", "LOSE=directory DISK=link SEAT=", false},
+		{"machine", "LOSE=machine DISK=bind SEAT=", true},
+		{"machine of a candidate", "LOSE=machine DISK=link SEAT=yes", false},
+		{"machine and line key", "LOSE=line-key DISK=plain SEAT=", false},
+		{"machine but not the database", "LOSE=all-but-database DISK=plain SEAT=", false},
+		{"machine of a member", "LOSE=finished DISK=plain SEAT=yes", false},
+		{"room", "LOSE=room DISK=mount SEAT=yes", false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			if !test.inGate {
+				testtier.Soak(t)
+			}
+			runWithStepCA(t, "testdata/uniting-losses.sh", strings.Fields(test.settings)...)
+		})
+	}
 }

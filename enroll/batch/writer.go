@@ -27,8 +27,8 @@ type WriterConfig struct {
 	LineKey      ledger.Signer
 	SPKI         []byte // of LineKey
 	Extend       *File  // optional: the new file continues this batch, with its id and its items
-	// Moves is optional. It is the id that the lot had on another ledger, by which [Resolve] then finds the batch.
-	Moves *ledger.BatchID
+	// Continues is optional. It is the id that the lot had on another ledger, by which [Resolve] then finds the batch.
+	Continues *ledger.BatchID
 }
 
 // A Writer writes a batch file. The file is valid only after Close.
@@ -57,8 +57,8 @@ func NewWriter(out io.Writer, cfg WriterConfig) (*Writer, error) {
 		header: header{Organisation: cfg.Organisation, LineKey: cfg.SPKI},
 	}
 	rand.Read(w.header.Nonce[:])
-	if cfg.Moves != nil {
-		w.header.Nonce = movedNonce(*cfg.Moves)
+	if cfg.Continues != nil {
+		w.header.Nonce = continuingNonce(*cfg.Continues)
 	}
 	old := cfg.Extend
 	if old != nil {

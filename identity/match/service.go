@@ -168,8 +168,8 @@ func (s *Service) Publish(ctx context.Context) error {
 	return nil
 }
 
-// AfterMove makes the next Run announce the operator on its new ledger, if it has joined.
-func AfterMove(tx *store.Tx) { tx.Change(`UPDATE match_membership SET requested = requested + 1`) }
+// AfterUniting makes the next Run announce the operator on its new ledger, if it has joined.
+func AfterUniting(tx *store.Tx) { tx.Change(`UPDATE match_membership SET requested = requested + 1`) }
 
 // Rotate generates a new OPRF key and calls Publish. The old key keeps answering until the new list is complete.
 func (s *Service) Rotate(ctx context.Context) error {

@@ -21,6 +21,8 @@ type NewKeyFile struct {
 	Kind   profile.KeyKind
 	URI    string // if set, NAME.key refers to this existing key, and none is generated
 	OrFile bool   // the key goes into the file if a token cannot keep its algorithm
+	// Passphrase encrypts a key that goes into the file, unless it is empty. See [PassphraseFor].
+	Passphrase []byte
 }
 
 // A GeneratedKey is a key that [GenerateKeys] has written.
@@ -74,7 +76,7 @@ func (f NewKeyFile) create(token string) (crypto.Signer, error) {
 			return key, err
 		}
 	}
-	return keystore.Create(path, f.Kind)
+	return keystore.CreateEncrypted(path, f.Kind, f.Passphrase)
 }
 
 // TokenFlag adds --pkcs11 to a command that generates keys.

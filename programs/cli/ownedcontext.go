@@ -75,7 +75,7 @@ func RedirectContexts(ctx context.Context, origin string, nodes []string, policy
 			continue
 		}
 		// The old policy may be the user's own file, so the new one gets a new path.
-		dir, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name, "moved"))
+		dir, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name, "united"))
 		if err := cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
 			return "", err
 		}

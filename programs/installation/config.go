@@ -134,11 +134,16 @@ func (f *File) service() (*operator.Config, error) {
 		others := slices.DeleteFunc(slices.Clone(s.Ledger.Nodes), func(node string) bool { return node == own })
 		s.Ledger.Nodes = append([]string{own}, others...)
 	}
-	target, err := ReadTarget(f.Dir)
-	if target != nil && target.Organisation.String() != f.Organisation.ID {
-		s.Destination, err = target.Destination(f.Dir)
+	uniting, err := ReadUniting(f.Dir)
+	if err != nil {
+		return nil, err
 	}
-	return &s, cmp.Or(err, s.Check())
+	if uniting != nil {
+		if s.Destination, err = uniting.Destination(f.Dir); err != nil {
+			return nil, err
+		}
+	}
+	return &s, s.Check()
 }
 
 // Config is a checked configuration file. At least one of Service and Node is set.
@@ -190,7 +195,12 @@ func ReadToRun(path string) (*Config, error) {
 }
 
 // ReadForRestore is like [ReadConfig], but reads the node's settings with [member.ReadForRestore].
-func ReadForRestore(path string) (*Config, error) { return readConfig(path, member.ReadForRestore) }
+func ReadForRestore(path string) (*Config, error) {
+	if err := checkNotSwitching(filepath.Dir(path)); err != nil {
+		return nil, err
+	}
+	return readConfig(path, member.ReadForRestore)
+}
 
 func readConfig(path string, readNode func(string) (*member.Config, error)) (*Config, error) {
 	f, err := ReadFile(path)

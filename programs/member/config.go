@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 )
 
 // Config is the section "node" of a folder's quorate.json, which docs/reference/configuration.md documents. Paths are
@@ -373,8 +374,10 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		return cfg, err
 	}
 	cfg.policyFile, cfg.policyCopy = c.PolicyFiles()
-	_, err = os.Lstat(c.Path(MovedFile))
-	cfg.moved, cfg.accepted = err == nil, c.followAcceptedDecision(cfg.Log)
+	if cfg.uniting, err = disk.Exists(c.Path(UnitingFile)); err != nil {
+		return cfg, err
+	}
+	cfg.accepted = c.followAcceptedDecision(cfg.Log)
 	if c.ListenPeers != "" {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

@@ -61,7 +61,7 @@ type MemberConfig struct {
 	setFile     string            // records the newest member set; may be empty
 	policyFile  string            // see Config.PolicyFiles; may be empty
 	policyCopy  string            // see Config.PolicyFiles
-	moved       bool              // see MovedFile
+	uniting     bool              // see UnitingFile
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger

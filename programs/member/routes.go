@@ -157,7 +157,7 @@ func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
 		return api.New(cfg), nil
 	}
 	cfg.Submit, cfg.Settler, cfg.PostQuantum, cfg.Peers = m.signing, m.signing, m.signing, m.signing.Peers
-	if m.cfg.moved {
+	if m.cfg.uniting {
 		cfg.Submit = refuser{}
 	}
 	if cfg.AbsenceSigner, err = absenceSigner(m.cfg, row); err != nil {

@@ -49,7 +49,7 @@ type Config struct {
 	// Components has the settings of components, by name.
 	Components map[string]json.RawMessage `json:"components,omitempty"`
 
-	// Destination is not nil while the organisation moves to another ledger.
+	// Destination is not nil while the organisation unites with another ledger.
 	Destination *Destination `json:"-"`
 	// File is the absolute path of the configuration file, for messages. It may be empty.
 	File string `json:"-"`

@@ -3,7 +3,7 @@
 //
 // watch.go finds out what the ledger would refuse the service, for example because a quota is used up. It reports that
 // as warnings, which leave /readyz at 200, because the service can still serve statuses. uniting.go stops the service's
-// writes and moves it to another ledger.
+// writes and unites it with another ledger.
 package operator
 
 import (
@@ -46,9 +46,9 @@ type Service struct {
 	// Policy renews the trust policy, and saves the URLs that the members announce.
 	Policy *trustpolicy.Keeper
 
-	dial Dialer
-	cas  *issuingCAs
-	move enroll.Move
+	dial    Dialer
+	cas     *issuingCAs
+	uniting enroll.Uniting
 }
 
 // A Dialer opens a connection to a node, like net.Dialer.DialContext.
@@ -87,7 +87,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.connect(ctx, cfg); err != nil {
 		return err
 	}
-	if err := s.checkMove(ctx, cfg); err != nil {
+	if err := s.checkUniting(ctx, cfg); err != nil {
 		return err
 	}
 	if err := s.keepTrail(ctx, cfg); err != nil {
@@ -258,7 +258,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	if err != nil {
 		return err
 	}
-	s.cas, s.move, env.Issuer = ca, enroll.MoveOf(issuer), meter(issuer, env.Metrics)
+	s.cas, s.uniting, env.Issuer = ca, enroll.UnitingOf(issuer), meter(issuer, env.Metrics)
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)

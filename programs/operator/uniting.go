@@ -24,12 +24,13 @@ import (
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Destination is the ledger to which a service's organisation moves. A service whose [Config] has one is frozen: it
-// serves statuses and takes revocations, and writes nothing to its old ledger.
+// A Destination is the ledger with which a service's organisation unites. A service whose [Config] has one is frozen:
+// it serves statuses and takes revocations, and writes nothing to its old ledger.
 type Destination struct {
 	Ledger       *client.Client
 	Organisation ledger.OrgID // the id on that ledger
@@ -54,7 +55,7 @@ const (
 
 // frozen returns the refusal of everything that a frozen service does not do. Clients retry after it.
 func frozen() *reason.Error {
-	return reason.New(reason.LedgerUnavailable, "the operator is moving to another ledger; try again later")
+	return reason.New(reason.LedgerUnavailable, "the operator is uniting with another ledger; try again later")
 }
 
 func refuseFrozen(w http.ResponseWriter, _ *http.Request) { problem.Write(w, frozen()) }
@@ -82,31 +83,39 @@ func (h frozenHost) Check(name string, _ func(context.Context) error) {
 	h.Host.Check(name, func(context.Context) error { return nil })
 }
 
-// checkMove refuses to start with a configuration that a move has made wrong for the database, as that of a further
-// instance may be. If the owner has given up a move in time, it undoes that. It gives a frozen service its warning.
-func (s *Service) checkMove(ctx context.Context, cfg *Config) error {
+// ErrUniting is why a service without a [Destination] does not start on a database that has begun to unite.
+var ErrUniting = errors.New("the database is uniting with another ledger; start this instance when quorate unite is done")
+
+// checkUniting refuses to start with a configuration that uniting has made wrong for the database, as that of a further
+// instance may be. It gives a frozen service its warning.
+func (s *Service) checkUniting(ctx context.Context, cfg *Config) error {
 	if cfg.Destination != nil {
-		s.Warning("moving", func(context.Context) error {
-			return errors.New("the service issues nothing until its move to another ledger is finished; unless quorate join is running, stop the daemon and run quorate join again")
+		s.Warning("uniting", func(context.Context) error {
+			return errors.New("the service issues nothing until it has united with another ledger; unless quorate unite is running, stop the daemon and run quorate unite again")
 		})
 	}
 	return store.Transact(ctx, s.Env.DB, func(t *store.Tx) error {
-		var stage string
-		found, err := t.Row(`SELECT stage FROM ledger_moves WHERE origin = $1 OR destination = $1 AND stage <> $2`,
-			[]any{s.Env.Organisation.ID.String(), stageSwitched}, &stage)
+		var stage, destination string
+		found, err := t.Row(
+			`SELECT stage, destination FROM ledger_moves WHERE origin = $1 OR destination = $1 AND stage <> $2`,
+			[]any{s.Env.Organisation.ID.String(), stageSwitched}, &stage, &destination)
 		switch {
+		case err != nil:
+			return err
 		case stage == stageSwitched:
-			return errors.New("the database has moved to another ledger; run quorate join again if it was interrupted, and otherwise copy the sections organisation and ledger from the folder that has moved")
+			return errors.New("the database has united with another ledger; copy the sections organisation and ledger from the folder that has united, or if that is lost, also restore the database from before uniting")
 		case found && cfg.Destination == nil:
-			return errors.New("the database is moving to another ledger; start this instance when quorate join is done")
+			return ErrUniting
+		case found && destination != cfg.Destination.Organisation.String():
+			return fmt.Errorf("the database has begun to unite with the ledger on which the organisation has the id %s; apply to that ledger", destination)
 		case cfg.Destination == nil:
 			enroll.Stay(t)
 		}
-		return err
+		return nil
 	})
 }
 
-// Drain brings the database of a frozen service up to date with the old ledger, and checks that the service can move.
+// Drain brings the database of a frozen service up to date with the old ledger, and checks that the service can unite.
 // It writes nothing to either ledger, so it can be repeated at any step.
 func (s *Service) Drain(ctx context.Context) error {
 	others, err := s.cas.OtherInstances(ctx)
@@ -133,10 +142,10 @@ func (s *Service) Drain(ctx context.Context) error {
 	if err := s.Env.Mirror.Await(ctx, head.Size); err != nil {
 		return err
 	}
-	return s.move.Settle(ctx)
+	return s.uniting.Settle(ctx)
 }
 
-// checkKeyQuota refuses a move that the service key's own quotas would stop halfway. The key keeps them on the new
+// checkKeyQuota fails if the service key's own quotas would stop uniting halfway. The key keeps them on the new
 // ledger, where it publishes all valid certificates and foreign devices at once.
 func (s *Service) checkKeyQuota(ctx context.Context) error {
 	var n uint64
@@ -151,7 +160,7 @@ func (s *Service) checkKeyQuota(ctx context.Context) error {
 }
 
 // keyTerms returns the service key's terms on the old ledger, as far as the standard terms for an organisation with
-// some roles include them. A move thus never grants a right that the admins have removed.
+// some roles include them. Uniting thus never grants a right that the admins have removed.
 func (s *Service) keyTerms(ctx context.Context, orgRoles uint64) (*ledger.LineKey, error) {
 	id, contracts := s.Env.ServiceKey.KeyID(), s.Env.Ledger.Contracts()
 	key, keyErr := s.Env.Ledger.Registry().Key(ctx, id)
@@ -186,7 +195,7 @@ func (s *Service) RegisterThere(ctx context.Context) error {
 	_, err := s.Env.DB.ExecContext(ctx, `INSERT INTO ledger_moves (origin, destination, stage) VALUES ($1, $2, $3)
 		ON CONFLICT DO NOTHING`, s.Env.Organisation.ID.String(), to.Organisation.String(), stageBegun)
 	if err != nil {
-		return store.Wrap("recording the move", err)
+		return store.Wrap("recording uniting", err)
 	}
 	r, err := registrarAt(ctx, to.Ledger, cfg.Organisation.Name, Admins{Keys: to.Admins}, s.Now)
 	if err != nil {
@@ -240,9 +249,9 @@ func (s *Service) CopyThere(ctx context.Context) error {
 	if err := s.Drain(ctx); err != nil { // The old ledger has taken transactions after the first call.
 		return err
 	}
-	// The old ledger may have an activation as suspended, so only the move's admins activate a device.
+	// The old ledger may have an activation as suspended, so only the admins activate a device.
 	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now, NoActivation: true}
-	if err := s.move.Copy(ctx, publisher, to.Left); err != nil {
+	if err := s.uniting.Copy(ctx, publisher, to.Left); err != nil {
 		return err
 	}
 	next := mirrorConfig(cfg, to.Organisation, to.Ledger, new(atomic.Uint64), s.Log)
@@ -259,7 +268,7 @@ func (s *Service) CopyThere(ctx context.Context) error {
 		return err
 	}
 	_, err = s.Env.DB.ExecContext(ctx, `UPDATE ledger_moves SET stage = $1 WHERE stage = $2`, stageCopied, stageBegun)
-	return store.Wrap("recording the move", err)
+	return store.Wrap("recording uniting", err)
 }
 
 // Switch makes the database and the files of a stopped service fit cfg.Destination. The caller then writes the new
@@ -274,16 +283,31 @@ func Switch(ctx context.Context, cfg *Config) error {
 	if err != nil {
 		return fmt.Errorf("switching the service's database: %w", err)
 	}
-	current, next := cfg.StatePath(MirrorName), cfg.StatePath(nextMirrorName)
-	if _, err := os.Stat(next); err == nil { // A mirror of the old ledger that stays is rebuilt at the next start.
-		if err := errors.Join(os.RemoveAll(current), os.Rename(next, current)); err != nil {
-			return err
-		}
+	if err := switchMirror(cfg); err != nil {
+		return err
 	}
 	if err := trustpolicy.RemoveCopy(cfg.StatePath(trustpolicy.CopyName)); err != nil {
 		return err
 	}
 	return switchIdentities(ctx, cfg, db)
+}
+
+// SwitchedPaths returns the files and directories that [Switch] replaces or deletes.
+func SwitchedPaths(cfg *Config) []string {
+	return []string{cfg.StatePath(MirrorName), cfg.StatePath(nextMirrorName), cfg.StatePath(trustpolicy.CopyName)}
+}
+
+// switchMirror puts the mirror of the new ledger in place, unless that is done.
+func switchMirror(cfg *Config) error {
+	current, next := cfg.StatePath(MirrorName), cfg.StatePath(nextMirrorName)
+	waiting, err := disk.Exists(next)
+	if err != nil || !waiting {
+		return err
+	}
+	if err := os.RemoveAll(current); err != nil {
+		return err
+	}
+	return disk.Rename(next, current)
 }
 
 // switchDatabase rewrites what the database knows about the ledger, unless that is done.

@@ -28,7 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -48,13 +48,13 @@ func wantCode(t *testing.T, what string, err error, want reason.Code) {
 	}
 }
 
-func (m *moveRig) device(serial string) (identity, issued holder) {
+func (m *unitingRig) device(serial string) (identity, issued holder) {
 	d := m.old.Publish(m.t, serial)
 	identity = holder{testkit.Must(x509.ParseCertificate(d.DER)), d.Key}
 	return identity, testkit.Must(m.enrol(identity))
 }
 
-func (m *moveRig) wantNoStart(cfg *operator.Config, want string) {
+func (m *unitingRig) wantNoStart(cfg *operator.Config, want string) {
 	m.t.Helper()
 	s, err := operator.Start(m.t.Context(), cfg, m.options())
 	if err == nil {
@@ -65,16 +65,16 @@ func (m *moveRig) wantNoStart(cfg *operator.Config, want string) {
 	}
 }
 
-func TestMoveCertificates(t *testing.T) { testMove(newMoveRig(t, ""), 0) }
+func TestUnitingCertificates(t *testing.T) { testUniting(newUnitingRig(t, ""), 0) }
 
-func TestMoveCertificatesInPostgres(t *testing.T) {
+func TestUnitingCertificatesInPostgres(t *testing.T) {
 	testtier.Soak(t)
-	testMove(newMoveRig(t, storetest.Postgres(t)), 2*store.MaxBatch+1)
+	testUniting(newUnitingRig(t, storetest.Postgres(t)), 2*store.MaxBatch+1)
 }
 
-// testMove moves a service, with a restart and a revocation between its steps. The service has two issuing CAs, and
+// testUniting moves a service, with a restart and a revocation between its steps. The service has two issuing CAs, and
 // many further certificates.
-func testMove(m *moveRig, many int) {
+func testUniting(m *unitingRig, many int) {
 	t, ctx := m.t, m.t.Context()
 	names := []string{"www.left.example", "mail.left.example"}
 	for name := range strings.FieldsSeq("www step old held early crash late after") {
@@ -117,22 +117,22 @@ func testMove(m *moveRig, many int) {
 		superseded))
 	m.listed[h["early"].Certificate] = superseded
 	devices := m.movingConfig()
-	testkit.Check(t, moving.Statuses(ctx, devices))
+	testkit.Check(t, uniting.Statuses(ctx, devices))
 	m.check("after the statuses", good...)
 
 	// The service registers and the devices move. Then the service crashes.
 	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.RegisterThere(ctx)))
-	testkit.Check(t, moving.Devices(ctx, devices))
+	testkit.Check(t, uniting.Devices(ctx, devices))
 	m.stop()
-	m.wantNoStart(&m.cfg, "is moving")
-	m.wantNoStart(m.moved(), "is moving")
+	m.wantNoStart(&m.cfg, "is uniting")
+	m.wantNoStart(m.moved(), "is uniting")
 	if err := operator.Switch(ctx, m.frozen(true)); err == nil {
 		t.Fatal("the service switched before the copy")
 	}
 	m.restart(m.frozen(false))
-	wantCode(t, "a revocation without admin keys", m.revoke(h["crash"], affiliationChanged), reason.Moving)
-	status, body := fetch(t, m.web(), http.MethodGet, m.cfg.HTTP.URL+"/readyz/moving")
-	if status != http.StatusServiceUnavailable || !strings.Contains(body, "run quorate join again") {
+	wantCode(t, "a revocation without admin keys", m.revoke(h["crash"], affiliationChanged), reason.Uniting)
+	status, body := fetch(t, m.web(), http.MethodGet, m.cfg.HTTP.URL+"/readyz/uniting")
+	if status != http.StatusServiceUnavailable || !strings.Contains(body, "run quorate unite again") {
 		t.Errorf("after a crash, the warning is %d %s", status, body)
 	}
 	m.check("after a crash", good...)
@@ -164,7 +164,7 @@ func testMove(m *moveRig, many int) {
 	}
 
 	// Both ledgers are compared, and the service switches.
-	testkit.Check(t, moving.Compare(ctx, devices))
+	testkit.Check(t, uniting.Compare(ctx, devices))
 	for _, a := range testkit.Must(m.new.Client.Registry().Authorities(ctx)) {
 		if limited := a.ID == ledger.Sum(m.issuers[1].Raw); limited != (a.Coverage == ledger.ListedNamespaces) {
 			t.Errorf("a CA's coverage has changed to %v", a.Coverage)
@@ -172,10 +172,10 @@ func testMove(m *moveRig, many int) {
 	}
 	m.stop()
 	testkit.Check(t, errors.Join(operator.Switch(ctx, m.frozen(true)), operator.Switch(ctx, m.frozen(true))))
-	m.wantNoStart(&m.cfg, "has moved")
-	m.wantNoStart(m.frozen(false), "has moved")
+	m.wantNoStart(&m.cfg, "has united")
+	m.wantNoStart(m.frozen(false), "has united")
 	m.restart(m.moved())
-	m.check("after the move", good...)
+	m.check("after uniting", good...)
 	for want, all := range map[ledger.Status][]holder{
 		ledger.Good:      {h["www"], h["step"], cell, foreign},
 		ledger.Suspended: {h["held"]},
@@ -234,10 +234,10 @@ func (denier) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-// TestMoveIgnoresDeniedDevices checks that only the ledger puts a certificate on hold, and that the next run lifts the
-// hold if the device has arrived by then.
-func TestMoveIgnoresDeniedDevices(t *testing.T) {
-	m, ctx := newMoveRig(t, ""), t.Context()
+// TestUnitingIgnoresDeniedDevices checks that only the ledger puts a certificate on hold, and that the next run lifts
+// the hold if the device has arrived by then.
+func TestUnitingIgnoresDeniedDevices(t *testing.T) {
+	m, ctx := newUnitingRig(t, ""), t.Context()
 	_, cell := m.device("ACME-1")
 	cfg := m.frozen(true)
 	cfg.Destination.Ledger = testkit.Must(client.New(client.Config{
@@ -247,21 +247,21 @@ func TestMoveIgnoresDeniedDevices(t *testing.T) {
 	m.restart(cfg)
 	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.CopyThere(ctx)))
 	if len(m.left) != 1 {
-		t.Fatalf("without its device, the move has left %q behind", m.left)
+		t.Fatalf("without its device, uniting has left %q behind", m.left)
 	}
 	m.left = nil
-	testkit.Check(t, errors.Join(moving.Devices(ctx, m.movingConfig()), m.s.CopyThere(ctx)))
+	testkit.Check(t, errors.Join(uniting.Devices(ctx, m.movingConfig()), m.s.CopyThere(ctx)))
 	if got := m.status(m.new, cell); got != ledger.Good || m.left != nil {
-		t.Errorf("the certificate is %s, and the move has left %q behind", got, m.left)
+		t.Errorf("the certificate is %s, and uniting has left %q behind", got, m.left)
 	}
 	m.stop()
 	testkit.Check(t, operator.Switch(ctx, m.frozen(true)))
 	m.restart(m.moved())
-	m.check("after the move", cell)
+	m.check("after uniting", cell)
 }
 
 // checkFrozen checks that a frozen service tells its clients to come back later.
-func (m *moveRig) checkFrozen(identity, system holder) {
+func (m *unitingRig) checkFrozen(identity, system holder) {
 	_, err := m.enrol(identity)
 	wantCode(m.t, "an enrolment", err, reason.LedgerUnavailable)
 	wantCode(m.t, "an admin's change", m.call("enrolment/credentials/add", struct{}{}, new(any)),
@@ -280,7 +280,7 @@ func (m *moveRig) checkFrozen(identity, system holder) {
 
 // checkJournalIDs checks that the database names devices as the new ledger does. The device has had three certificates,
 // and the key of one was compromised.
-func (m *moveRig) checkJournalIDs(identity holder) {
+func (m *unitingRig) checkJournalIDs(identity holder) {
 	ctx := m.t.Context()
 	device := testkit.Must(m.new.Client.DeviceOf(ctx, identity.Raw))
 	var requests, compromised int
@@ -296,9 +296,9 @@ func (m *moveRig) checkJournalIDs(identity holder) {
 	}
 }
 
-// TestGiveUpMove checks that the old ledger gets the revocations of a move that the owner gives up.
-func TestGiveUpMove(t *testing.T) {
-	m, ctx := newMoveRig(t, ""), t.Context()
+// TestGiveUpUniting checks that the old ledger gets the revocations of uniting that the owner gives up.
+func TestGiveUpUniting(t *testing.T) {
+	m, ctx := newUnitingRig(t, ""), t.Context()
 	m.register("a.acme-cells.example", "b.acme-cells.example")
 	revoked, pending := m.order("a.acme-cells.example"), m.order("b.acme-cells.example")
 	m.restart(m.frozen(true))
@@ -324,9 +324,9 @@ func TestGiveUpMove(t *testing.T) {
 	m.check("after giving up", pending, m.order("a.acme-cells.example"))
 }
 
-// TestMoveWithoutDevices checks the certificates of devices that the admins end on the new ledger during the move.
-func TestMoveWithoutDevices(t *testing.T) {
-	m, ctx := newMoveRig(t, ""), t.Context()
+// TestUnitingWithoutDevices checks the certificates of devices that the admins end on the new ledger during uniting.
+func TestUnitingWithoutDevices(t *testing.T) {
+	m, ctx := newUnitingRig(t, ""), t.Context()
 	identities, issued := map[string]holder{}, map[string]holder{}
 	for i, name := range []string{"good", "revoked", "suspended", "revoked later"} {
 		identities[name], issued[name] = m.device(fmt.Sprint("ACME-", i))
@@ -345,8 +345,8 @@ func TestMoveWithoutDevices(t *testing.T) {
 	advance("refused", ledger.Revoke, keyCompromise)
 	advance("suspended", ledger.Suspend, ledger.CertificateHold)
 	devices := m.movingConfig()
-	testkit.Check(t, errors.Join(m.s.Drain(ctx), moving.Statuses(ctx, devices), m.s.RegisterThere(ctx),
-		moving.Devices(ctx, devices)))
+	testkit.Check(t, errors.Join(m.s.Drain(ctx), uniting.Statuses(ctx, devices), m.s.RegisterThere(ctx),
+		uniting.Devices(ctx, devices)))
 	m.change(m.new, identities["revoked later"].Certificate, ledger.Revoke, affiliationChanged)
 	testkit.Check(t, m.s.CopyThere(ctx))
 	held := []holder{issued["revoked"], issued["suspended"], issued["revoked later"], issued["refused"]}
@@ -362,12 +362,12 @@ func TestMoveWithoutDevices(t *testing.T) {
 		_, err := m.enrol(h)
 		wantCode(t, "a renewal", err, reason.ClientSuspended)
 	}
-	m.check("after the move", issued["good"])
+	m.check("after uniting", issued["good"])
 }
 
-// TestMoveKeepsKeyTerms checks that the service key gets no more on the new ledger than it had on the old one.
-func TestMoveKeepsKeyTerms(t *testing.T) {
-	m, ctx := newMoveRig(t, ""), t.Context()
+// TestUnitingKeepsKeyTerms checks that the service key gets no more on the new ledger than it had on the old one.
+func TestUnitingKeepsKeyTerms(t *testing.T) {
+	m, ctx := newUnitingRig(t, ""), t.Context()
 	m.issueMany(2)
 	owner := m.s.Env.Organisation.ID
 	want := ledger.LineKey{Rights: ledger.RightIssue | ledger.RightCall, QuotaDay: 1, QuotaTotal: 50,

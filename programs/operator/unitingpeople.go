@@ -1,6 +1,6 @@
 package operator
 
-// This file has the part of a move that concerns people, apps and the audit trail. The service publishes the rest of
+// This file has the part of uniting that concerns people, apps and the audit trail. The service publishes the rest of
 // its identity data again by itself: its issuer and token keys, its number ranges and its status list.
 
 import (
@@ -49,7 +49,7 @@ func (s *Service) copyIdentities(ctx context.Context, there *mirror.Mirror) erro
 	}
 	if credentials > 0 {
 		cfg.Destination.Left(fmt.Sprintf("the offline credentials (%d)", credentials),
-			"their verifiers trust the old ledger; the move revokes them, and people connect their wallets again")
+			"their verifiers trust the old ledger; uniting revokes them, and people connect their wallets again")
 	}
 	return s.copyPeople(ctx, cfg.Destination, there)
 }
@@ -74,7 +74,7 @@ func (s *Service) copyPeople(ctx context.Context, d *Destination, there *mirror.
 }
 
 // switchIdentities gives the people in a stopped service's database their new DIDs, and anchors the audit trail at the
-// destination. It must be the last change of a move, so that every earlier state of the database counts as restored.
+// destination. It must be the last change of uniting, so that every earlier state of the database counts as restored.
 func switchIdentities(ctx context.Context, cfg *Config, db *store.DB) error {
 	vault, err := secrets.Open(ctx, secrets.Config{DB: db, File: cfg.Path(cfg.SecretKey)})
 	if err != nil {
@@ -84,7 +84,7 @@ func switchIdentities(ctx context.Context, cfg *Config, db *store.DB) error {
 		return err
 	}
 	err = store.Transact(ctx, db, func(tx *store.Tx) error {
-		match.AfterMove(tx)
+		match.AfterUniting(tx)
 		return credential.AfterRestore(ctx, tx, vault, time.Now())
 	})
 	if err != nil {
@@ -105,8 +105,14 @@ func continueTrail(ctx context.Context, cfg *Config, db *store.DB, vault *secret
 			Organisation: cfg.Organisation.Name, Trail: cfg.TrailName()},
 		Retention: retention(cfg.Audit.RetentionDays),
 	})
-	if code, _ := reason.CodeOf(err); code == reason.UnknownContract {
+	switch code, _ := reason.CodeOf(err); code {
+	case reason.UnknownContract:
 		return nil // A service runs without that contract too, and reports that it cannot anchor.
+	case reason.DatabaseRestored:
+		// A machine that is lost had come this far. The service treats this database as any restored one.
+		cfg.Destination.Left("the audit records of an earlier run",
+			"the new ledger has their anchors; start the daemon, and run quorate serve accept-restore")
+		return nil
 	}
 	return store.Wrap("anchoring the audit trail on the new ledger", err)
 }

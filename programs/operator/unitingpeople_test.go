@@ -23,7 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/credentials"
 	"github.com/quorate-pki/quorate/reason"
@@ -32,7 +32,7 @@ import (
 const shopCallback = "http://localhost:9/callback"
 
 // signIn returns a subscriber's sub at an app.
-func (m *moveRig) signIn(who *subscriber.Subscriber, app oidc.Client) string {
+func (m *unitingRig) signIn(who *subscriber.Subscriber, app oidc.Client) string {
 	ctx := m.t.Context()
 	provider := testkit.Must(gooidc.NewProvider(ctx, app.Issuer))
 	client := oauth2.Config{ClientID: app.ID, ClientSecret: app.Secret, RedirectURL: shopCallback,
@@ -44,7 +44,7 @@ func (m *moveRig) signIn(who *subscriber.Subscriber, app oidc.Client) string {
 }
 
 // audit returns the output of "quorate serve audit".
-func (m *moveRig) audit(args ...string) string {
+func (m *unitingRig) audit(args ...string) string {
 	var out bytes.Buffer
 	cmd := tree.New()
 	cmd.SetOut(&out)
@@ -53,9 +53,9 @@ func (m *moveRig) audit(args ...string) string {
 	return out.String()
 }
 
-func TestMovePeopleAndTheTrail(t *testing.T) {
+func TestUnitingPeopleAndTheTrail(t *testing.T) {
 	t.Setenv("QUORATE_CONFIG", filepath.Join(t.TempDir(), "config"))
-	ctx, m := t.Context(), newMoveRig(t, "")
+	ctx, m := t.Context(), newUnitingRig(t, "")
 	var app oidc.Client
 	testkit.Check(t, m.call("apps", oidc.Registration{Name: "Shop", RedirectURIs: []string{shopCallback}}, &app))
 	alice := testkit.Must(subscriber.Enrol(ctx, testkit.Must(admin.Open(m.admin)), app.Issuer, "+8613800000001",
@@ -76,7 +76,7 @@ func TestMovePeopleAndTheTrail(t *testing.T) {
 	published(m.old)
 	sub, export := m.signIn(alice, app), filepath.Join(t.TempDir(), "trail.jsonl")
 	m.audit("export", export)
-	inventory := testkit.Must(moving.Survey(ctx, m.old.Client, m.s.Env.Organisation.ID, time.Now()))
+	inventory := testkit.Must(uniting.Survey(ctx, m.old.Client, m.s.Env.Organisation.ID, time.Now()))
 	lines := strings.Join(slices.Concat(inventory.Changes, inventory.Stays), "\n")
 	for _, want := range []string{"new DID", "admit other", "contract consent", "contract endpoints"} {
 		if !strings.Contains(lines, want) {
@@ -113,7 +113,7 @@ func TestMovePeopleAndTheTrail(t *testing.T) {
 	var revocation credentials.Revocation
 	testkit.Check(t, m.call("credentials/revoke", credentials.PersonRequest{Person: alice.Number}, &revocation))
 	if revocation.Revoked > 0 {
-		t.Error("an offline credential has outlived the move")
+		t.Error("an offline credential has outlived uniting")
 	}
 	verify := []string{"verify", "--node", m.new.Nodes[0], "--policy", m.new.Policy}
 	if out := m.audit(verify...); !strings.Contains(out, "give --archive") {

@@ -37,16 +37,16 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
 
-// mover is the organisation that moves. It is a vendor and an operator.
+// mover is the organisation to copy. It is a vendor and an operator.
 const mover = "acme-cells"
 
-// A moveRig is a service with its old ledger and its new one. The new ledger lacks the namespace left.example.
-type moveRig struct {
+// A unitingRig is a service with its old ledger and its new one. The new ledger lacks the namespace left.example.
+type unitingRig struct {
 	t        *testing.T
 	old, new *devnettest.Net
 	to       ledger.OrgID
@@ -76,9 +76,9 @@ func startLedger(t *testing.T, name, more string) *devnettest.Net {
 		"serial_prefixes": ["ACME-"], "line_keys": 1, %s}]}`, name, mover, more), time.Now)
 }
 
-// newMoveRig starts both ledgers and the service. An empty database stands for SQLite.
-func newMoveRig(t *testing.T, database string) *moveRig {
-	m := &moveRig{t: t, roots: x509.NewCertPool(), listed: map[*x509.Certificate]int{},
+// newUnitingRig starts both ledgers and the service. An empty database stands for SQLite.
+func newUnitingRig(t *testing.T, database string) *unitingRig {
+	m := &unitingRig{t: t, roots: x509.NewCertPool(), listed: map[*x509.Certificate]int{},
 		dates: map[*x509.Certificate]time.Time{}, numbers: map[string]*big.Int{}}
 	m.old = startLedger(t, "old.example", `"service_key": true, "dns_suffixes": ["acme-cells.example", "left.example"]`)
 	m.new = startLedger(t, "new.example", `"dns_suffixes": ["acme-cells.example"]`)
@@ -101,26 +101,26 @@ func newMoveRig(t *testing.T, database string) *moveRig {
 	return m
 }
 
-func (m *moveRig) options() daemon.Options {
+func (m *unitingRig) options() daemon.Options {
 	return daemon.Options{Log: slog.New(slog.NewTextHandler(m.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 }
 
-func (m *moveRig) stop() {
+func (m *unitingRig) stop() {
 	if m.s != nil {
 		testkit.Check(m.t, m.s.Stop())
 		m.s = nil
 	}
 }
 
-func (m *moveRig) restart(cfg *operator.Config) {
+func (m *unitingRig) restart(cfg *operator.Config) {
 	m.t.Helper()
 	m.stop()
 	m.s = testkit.Must(operator.Start(m.t.Context(), cfg, m.options()))
 	testkit.Check(m.t, m.s.WaitReady(m.t.Context()))
 }
 
-// frozen returns the configuration of "quorate join", or without the keys that of "quorate serve" after a crash.
-func (m *moveRig) frozen(withKeys bool) *operator.Config {
+// frozen returns the configuration of "quorate unite", or without the keys that of "quorate serve" after a crash.
+func (m *unitingRig) frozen(withKeys bool) *operator.Config {
 	cfg := m.cfg
 	cfg.Destination = &operator.Destination{Ledger: m.new.Client, Organisation: m.to, Archive: cfg.Path("archive")}
 	testkit.Check(m.t, os.MkdirAll(cfg.Destination.Archive, 0o700))
@@ -131,15 +131,15 @@ func (m *moveRig) frozen(withKeys bool) *operator.Config {
 	return &cfg
 }
 
-// moved returns the configuration after the move.
-func (m *moveRig) moved() *operator.Config {
+// moved returns the configuration after uniting.
+func (m *unitingRig) moved() *operator.Config {
 	cfg := m.cfg
 	cfg.Organisation.ID, cfg.Ledger.Nodes, cfg.Ledger.Policy = m.to.String(), m.new.Nodes, m.new.Policy
 	return &cfg
 }
 
 // web returns a client for the service, which may show a certificate.
-func (m *moveRig) web(as ...holder) *http.Client {
+func (m *unitingRig) web(as ...holder) *http.Client {
 	config := &tls.Config{RootCAs: m.roots}
 	for _, h := range as {
 		config.Certificates = []tls.Certificate{{Certificate: [][]byte{h.Raw}, PrivateKey: h.key}}
@@ -147,13 +147,13 @@ func (m *moveRig) web(as ...holder) *http.Client {
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
 }
 
-func (m *moveRig) acme() *acme.Client {
+func (m *unitingRig) acme() *acme.Client {
 	return &acme.Client{Directory: m.cfg.HTTPS.URL + "/acme/directory", HTTPClient: m.web(),
 		PollInterval: 5 * time.Millisecond}
 }
 
 // register creates the ACME account, which may order some names without a challenge.
-func (m *moveRig) register(names ...string) {
+func (m *unitingRig) register(names ...string) {
 	ctx := m.t.Context()
 	credential := testkit.Must(m.s.Env.Credentials.Add(ctx,
 		enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, names...), SelfRenewal: true}))
@@ -163,7 +163,7 @@ func (m *moveRig) register(names ...string) {
 	m.account = testkit.Must(m.acme().NewAccount(ctx, m.account))
 }
 
-func (m *moveRig) order(name string) holder {
+func (m *unitingRig) order(name string) holder {
 	ctx, c, key := m.t.Context(), m.acme(), devnettest.NewKey(m.t)
 	order := testkit.Must(c.NewOrder(ctx, m.account,
 		acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: name}}}))
@@ -175,7 +175,7 @@ func (m *moveRig) order(name string) holder {
 }
 
 // enrol gets a certificate for a new key by CMP.
-func (m *moveRig) enrol(with holder) (holder, error) {
+func (m *unitingRig) enrol(with holder) (holder, error) {
 	key := devnettest.NewKey(m.t)
 	c := &cmp.Client{URL: m.cfg.HTTP.URL + cmp.Path, Roots: m.roots, HTTP: m.web()}
 	cert, err := c.Enroll(m.t.Context(), with.Certificate, with.key, key)
@@ -183,26 +183,26 @@ func (m *moveRig) enrol(with holder) (holder, error) {
 }
 
 // step sends a request of the step CLI, and returns the HTTP status.
-func (m *moveRig) step(as holder, path string, crlReason int) int {
+func (m *unitingRig) step(as holder, path string, crlReason int) int {
 	body := fmt.Sprintf(`{"serial": "%d", "reasonCode": %d}`, as.SerialNumber, crlReason)
 	resp := testkit.Must(m.web(as).Post(m.cfg.HTTPS.URL+path, "application/json", strings.NewReader(body)))
 	defer resp.Body.Close()
 	return resp.StatusCode
 }
 
-func (m *moveRig) call(path string, in, out any) error {
+func (m *unitingRig) call(path string, in, out any) error {
 	return testkit.Must(admin.Open(m.admin)).Call(m.t.Context(), http.MethodPost, "/admin/"+path, in, out)
 }
 
 // revoke revokes a certificate through the admin API. The certificate must not be good afterwards, whatever the result.
-func (m *moveRig) revoke(h holder, crlReason int) error {
+func (m *unitingRig) revoke(h holder, crlReason int) error {
 	m.listed[h.Certificate] = crlReason
 	return m.call("certificates/revoke", operator.CertificateRevocation{
 		SerialRequest: operator.SerialRequest{Serial: h.SerialNumber.Text(16)}, Reason: crlReason}, new(any))
 }
 
 // operate submits an operation that the admins sign.
-func (m *moveRig) operate(n *devnettest.Net, op ledger.Op, args any) {
+func (m *unitingRig) operate(n *devnettest.Net, op ledger.Op, args any) {
 	m.t.Helper()
 	result := testkit.Must(n.Client.Operate(m.t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
 		time.Now(), n.AdminKeys(m.t, mover)...))
@@ -212,7 +212,7 @@ func (m *moveRig) operate(n *devnettest.Net, op ledger.Op, args any) {
 }
 
 // change has the admins change the status of a certificate on a ledger.
-func (m *moveRig) change(n *devnettest.Net, cert *x509.Certificate, action ledger.Action, crlReason uint64) {
+func (m *unitingRig) change(n *devnettest.Net, cert *x509.Certificate, action ledger.Action, crlReason uint64) {
 	m.t.Helper()
 	index := testkit.Must(n.Client.Find(m.t.Context(), cert.Raw)).LogIndex
 	m.operate(n, ledger.OpStatus, ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate,
@@ -220,7 +220,7 @@ func (m *moveRig) change(n *devnettest.Net, cert *x509.Certificate, action ledge
 }
 
 // status returns the status of a certificate on a ledger, or ledger.NoStatus if it is not published.
-func (m *moveRig) status(n *devnettest.Net, h holder) ledger.Status {
+func (m *unitingRig) status(n *devnettest.Net, h holder) ledger.Status {
 	found, err := n.Client.Find(m.t.Context(), h.Raw)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return ledger.NoStatus
@@ -230,7 +230,7 @@ func (m *moveRig) status(n *devnettest.Net, h holder) ledger.Status {
 }
 
 // replaceIssuer makes a second issuing CA the default, and lets it endorse only the namespace acme-cells.example.
-func (m *moveRig) replaceIssuer() {
+func (m *unitingRig) replaceIssuer() {
 	chain := newIssuer(&m.cfg, "ca-2.key", time.Now())
 	key, _, err := input.SignerOf(keystore.Open(m.cfg.Path("ca-2.key")))
 	testkit.Check(m.t, err)
@@ -249,7 +249,7 @@ func (m *moveRig) replaceIssuer() {
 }
 
 // issueMany issues n certificates without a protocol.
-func (m *moveRig) issueMany(n int) {
+func (m *unitingRig) issueMany(n int) {
 	var wg sync.WaitGroup
 	for i := range n {
 		request := enroll.Request{ID: fmt.Sprint("many/", i), PublicKey: devnettest.NewKey(m.t).Public(),
@@ -264,9 +264,9 @@ func (m *moveRig) issueMany(n int) {
 }
 
 // movingConfig returns the configuration of package moving.
-func (m *moveRig) movingConfig() moving.Config {
+func (m *unitingRig) movingConfig() uniting.Config {
 	lines := map[ledger.Hash]crypto.Signer{}
-	return moving.Config{
+	return uniting.Config{
 		Old: m.old.Members[0].Node, New: m.new.Client, From: m.s.Env.Organisation.ID, To: m.to, Dir: m.t.TempDir(),
 		Admins: m.new.AdminKeys(m.t, mover), Keys: []ledger.Signer{m.s.Env.ServiceKey}, Now: time.Now,
 		Left: func(string, string) {}, Progress: func(int, int) {},
@@ -279,14 +279,14 @@ func (m *moveRig) movingConfig() moving.Config {
 	}
 }
 
-func (m *moveRig) issuerOf(cert *x509.Certificate) *x509.Certificate {
+func (m *unitingRig) issuerOf(cert *x509.Certificate) *x509.Certificate {
 	return m.issuers[slices.IndexFunc(m.issuers, func(issuer *x509.Certificate) bool {
 		return bytes.Equal(issuer.SubjectKeyId, cert.AuthorityKeyId)
 	})]
 }
 
 // entries fetches the CRL that a certificate names, checks it, and returns its entries for the certificate.
-func (m *moveRig) entries(cert *x509.Certificate) []x509.RevocationListEntry {
+func (m *unitingRig) entries(cert *x509.Certificate) []x509.RevocationListEntry {
 	m.t.Helper()
 	url := cert.CRLDistributionPoints[0]
 	_, der := fetch(m.t, m.web(), http.MethodGet, url)
@@ -305,7 +305,7 @@ func (m *moveRig) entries(cert *x509.Certificate) []x509.RevocationListEntry {
 }
 
 // importedDate returns the stored date of a copied revocation. A CRL has an earlier one for the first five minutes.
-func (m *moveRig) importedDate(cert *x509.Certificate) time.Time {
+func (m *unitingRig) importedDate(cert *x509.Certificate) time.Time {
 	m.t.Helper()
 	copies := imported.New(imported.Config{DB: m.s.Env.DB})
 	_, r, err := copies.Status(m.t.Context(), imported.IssuerKey(m.issuerOf(cert)), cert.SerialNumber)
@@ -315,7 +315,7 @@ func (m *moveRig) importedDate(cert *x509.Certificate) time.Time {
 	return r.Time.Truncate(time.Second)
 }
 
-func (m *moveRig) askOCSP(cert *x509.Certificate) int {
+func (m *unitingRig) askOCSP(cert *x509.Certificate) int {
 	m.t.Helper()
 	request := testkit.Must(ocsp.CreateRequest(cert, m.issuerOf(cert), nil))
 	var body []byte
@@ -331,14 +331,14 @@ func (m *moveRig) askOCSP(cert *x509.Certificate) int {
 }
 
 // await waits until the CRL has a revocation that the service learns of in the background.
-func (m *moveRig) await(h holder, crlReason int) {
+func (m *unitingRig) await(h holder, crlReason int) {
 	m.t.Helper()
 	m.listed[h.Certificate] = crlReason
 	until(m.t, "the CRL lists a certificate", func() bool { return len(m.entries(h.Certificate)) > 0 })
 }
 
 // check checks CRLs and OCSP, for all certificates in listed and for some good ones.
-func (m *moveRig) check(when string, good ...holder) {
+func (m *unitingRig) check(when string, good ...holder) {
 	m.t.Helper()
 	for cert, want := range m.listed {
 		got := m.entries(cert)

@@ -1,4 +1,4 @@
-# The tests in uniting_test.go run this script in its own namespaces. beta is an operator and a vendor, and moves to
+# The tests in uniting_test.go run this script in its own namespaces. beta is an operator and a vendor, and unites with
 # the ledger of corp.
 trap 'test $? = 0 || tail -n 15 *.log *.out' EXIT
 ip link set lo up
@@ -84,50 +84,49 @@ wait $gateway
 # A new folder would know none of the revocations, so join warns an organisation that it has a context for.
 cp -a home home-again
 QUORATE_CONFIG=$PWD/home-again/config.json quorate join again --org beta --vendor --namespace serial:AGAIN- $THERE 2>again.out
-grep 'run quorate join on its existing folder' again.out
+grep 'run quorate unite on its existing folder' again.out
 
 # A refusal changes nothing, and so does an application that its owner gives up.
 corp org update --add dns:units.beta.example --signer corp/offline/governance.key
-fails 'namespace-overlap.*units.beta.example' quorate join beta $THERE
+fails 'namespace-overlap.*units.beta.example' quorate unite beta $THERE
 corp org update --remove dns:units.beta.example --signer corp/offline/governance.key --yes
-fails 'moves with the name' quorate join beta $THERE --org gamma
-fails 'leave out --legal-name' quorate join beta $THERE --legal-name Gamma
-test ! -e beta/moving
-quorate join beta $THERE
-rm -r beta/moving
+fails 'run: quorate unite beta' quorate join beta $THERE
+test ! -e beta/uniting
+quorate unite beta $THERE
+rm -r beta/uniting
 stop
-quorate join beta $THERE --org beta --operator --namespace dns:beta.example 2>&1 | grep 'This stays behind'
+quorate unite beta $THERE 2>&1 | grep 'This stays behind'
 serve beta/quorate.json
 corp gov propose --signer corp/offline/governance.key --yes beta/application
-fails 'cannot-move.*also has beta' corp join corp --node http://127.0.0.1:8440 --confirmed beta=$(printf %064d 0)
+fails 'cannot-unite.*also has beta' corp unite corp --node http://127.0.0.1:8440 --confirmed beta=$(printf %064d 0)
 
-# The old ledger goes on during the vote, so join looks at it again.
+# The old ledger goes on during the vote, so unite looks at it again.
 quorate org update --add dns:more.example --signer beta/offline/governance.key
-fails 'cannot-move.*lacks the namespace more.example' quorate join beta
+fails 'cannot-unite.*lacks the namespace more.example' quorate unite beta
 quorate org update --remove dns:more.example --signer beta/offline/governance.key --yes
 AT_CORP="--node http://127.0.0.1:8450 --policy corp/state/policy"
 quorate key new early
 quorate org key register $AT_CORP $ADMIN --yes early.key
-fails 'cannot-move.*already registered the key' quorate join beta
+fails 'cannot-unite.*already registered the key' quorate unite beta
 quorate org key revoke $AT_CORP $ADMIN --yes early.pub
-quorate join beta | grep 'Stop the daemon'
+quorate unite beta | grep 'Stop the daemon'
 stop
 mkdir second # a further instance, which shares the database
 cp -a beta/state second
-fails 'cannot-move.*Own CA.*must sign again' quorate join beta --yes
-JOIN="quorate join beta --yes --signer own-ca.key"
+fails 'cannot-unite.*Own CA.*must sign again' quorate unite beta --yes
+UNITE="quorate unite beta --yes --signer own-ca.key"
 python3 -c 'import fcntl, os, sys
-fcntl.lockf(lock := open("beta/moving/lock", "w"), fcntl.LOCK_EX)
-sys.exit(os.system(sys.argv[1]) >> 8)' "$JOIN 2>&1 | grep 'another quorate join'"
-fails 'add --yes' ${JOIN/--yes/}
+fcntl.lockf(lock := open("beta/uniting/lock", "w"), fcntl.LOCK_EX)
+sys.exit(os.system(sys.argv[1]) >> 8)' "$UNITE 2>&1 | grep 'another quorate unite'"
+fails 'add --yes' ${UNITE/--yes/}
 
-# A move that has failed leaves a folder that serves statuses, and keeps revocations.
-touch beta/receipts
-fails 'receipts' $JOIN
-rm beta/receipts
+# A run that has failed leaves a folder that serves statuses, and keeps revocations.
+mkdir -p beta/archive/member-sets
+fails 'stopped in the stage copy' $UNITE
+rmdir beta/archive/member-sets
 serve beta/quorate.json
-fails 'moving' quorate cert revoke --node http://127.0.0.1:8440 --policy beta/state/policy $ADMIN shipped/BETA-0004.pem
-fails 'moving' quorate backup during.zip --config beta/quorate.json
+fails 'uniting' quorate cert revoke --node http://127.0.0.1:8440 --policy beta/state/policy $ADMIN shipped/BETA-0004.pem
+fails 'uniting' quorate backup during.zip --config beta/quorate.json
 quorate cert revoke --yes --scope key $ADMIN shipped/BETA-0004.pem
 eventually listed stolen.pem
 eventually ocsp late.pem good
@@ -135,15 +134,15 @@ stop
 
 if [ -n "${KILLS-}" ]; then
 	for tenths in $(seq 2 600); do
-		timeout -s KILL $((tenths / 10)).$((tenths % 10)) $JOIN && break
+		timeout -s KILL $((tenths / 10)).$((tenths % 10)) $UNITE && break
 		test $? = 137
 		for file in stolen.pem shipped/BETA-000{2,3,4}.pem; do fails '' corp cert status $file; done
 	done
 else
-	$JOIN --node http://localhost:8450 | grep 'has moved' # The owner can choose another node.
+	$UNITE --node http://localhost:8450 | grep 'has united' # The owner can choose another node.
 	grep localhost:8450 beta/quorate.json
 fi
-test ! -e beta/moving -a ! -e beta/state/node
+test ! -e beta/uniting -a -z "$(ls -A beta/state/node)"
 
 # These steps follow the guide's table "What has changed".
 rm -rf second/state/node second/state/renewed-policy*
@@ -182,7 +181,7 @@ eventually ocsp stolen.pem revoked
 eventually ocsp late.pem good
 revoke late.pem
 eventually listed late.pem
-fails 'this lot has moved' quorate batch submit --signer old-line.key --receipts again.receipts lot.batch
+fails 'this lot has come' quorate batch submit --signer old-line.key --receipts again.receipts lot.batch
 quorate cert verify --published-only --policy beta/archive/policy shipped/BETA-0001.pem
 quorate serve audit verify --archive beta/archive
 
@@ -199,4 +198,4 @@ eventually verdict next.pem revoked corp
 
 quorate backup after.zip --config beta/quorate.json
 stop
-fails 'has moved' quorate restore before.zip --config beta/quorate.json --signer beta/offline/governance.key --yes
+fails 'has united' quorate restore before.zip --config beta/quorate.json --signer beta/offline/governance.key --yes

@@ -265,7 +265,7 @@ func (c *Checker) Expiries(ctx context.Context) []daemon.Expiry {
 	return first
 }
 
-// CheckAgain makes every proof wait for a new check. After a move to another ledger, an id and a name may belong to
+// CheckAgain makes every proof wait for a new check. After uniting, an id and a name may belong to
 // another operator's app, which must not inherit the proof.
 func CheckAgain(tx *store.Tx) {
 	tx.Change(`UPDATE app_proofs SET valid_until = NULL, checked_at = 0, due_at = 0

@@ -111,7 +111,7 @@ authority issuer add".`,
 		if (r.name == "") == (r.chain == "") {
 			return nil, input.Usage(errors.New("give --name for a new issuing CA, or --chain to renew one"))
 		}
-		der, until, err := r.create(cfg)
+		der, until, err := r.create(cmd, cfg)
 		if err != nil {
 			return nil, input.Usage(err)
 		}
@@ -124,7 +124,7 @@ authority issuer add".`,
 }
 
 // create returns a request that the root can sign, in DER, and the time at which that root's chain expires.
-func (r issuerRequest) create(cfg *operator.Config) (der []byte, until time.Time, err error) {
+func (r issuerRequest) create(cmd *cobra.Command, cfg *operator.Config) (der []byte, until time.Time, err error) {
 	chain, err := input.ReadChain(cmp.Or(r.chain, cfg.Path(cfg.CA.Chain)))
 	if err != nil {
 		return nil, until, err
@@ -135,7 +135,7 @@ func (r issuerRequest) create(cfg *operator.Config) (der []byte, until time.Time
 			return nil, until, err
 		}
 	}
-	der, key, err := r.sign(cfg, chain[0])
+	der, key, err := r.sign(cmd, cfg, chain[0])
 	if err != nil {
 		return nil, until, err
 	}
@@ -146,14 +146,16 @@ func (r issuerRequest) create(cfg *operator.Config) (der []byte, until time.Time
 }
 
 // sign returns the request and its key. old is the certificate to renew, if r has no name.
-func (r issuerRequest) sign(cfg *operator.Config, old *x509.Certificate) (der []byte, key crypto.Signer, err error) {
+func (r issuerRequest) sign(
+	cmd *cobra.Command, cfg *operator.Config, old *x509.Certificate,
+) (der []byte, key crypto.Signer, err error) {
 	if r.name == "" {
 		if key, err = keystore.Open(r.key); err == nil {
 			der, err = authority.NewRenewalCSR(old, key)
 		}
 		return der, key, err
 	}
-	if key, err = operator.EnsureKey(r.key); err != nil {
+	if key, err = cli.EnsureKey(cmd, r.key); err != nil {
 		return nil, nil, err
 	}
 	if own, ok := old.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok && own.Equal(key.Public()) {

@@ -280,7 +280,7 @@ so before it needs the key. With --force it then creates only the new root, whic
 		if err != nil {
 			return nil, err
 		}
-		signer, err := operator.EnsureKey(cmp.Or(*key, prefix+".key"))
+		signer, err := cli.EnsureKey(cmd, cmp.Or(*key, prefix+".key"), cmd.Flag("root-key").Value.String())
 		if err != nil {
 			return nil, err
 		}

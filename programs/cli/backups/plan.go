@@ -18,7 +18,7 @@ import (
 const maxUndone = 50
 
 // soleTerms are what only the owner of a sole member can know. A peer that does not answer proves none of them.
-const soleTerms = "no other member has joined, the node's keys have not changed since the backup, the organisation has not moved to another ledger, and the old machine is off for good"
+const soleTerms = "no other member has joined, the node's keys have not changed since the backup, the organisation has not united with another ledger, and the old machine is off for good"
 
 // confirm prints a plan, and returns an error unless the user agrees. sole is the value of --sole-member.
 func confirm(cmd *cobra.Command, p *backup.Plan, sole bool) error {

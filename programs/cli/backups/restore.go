@@ -67,7 +67,7 @@ docs/guides/backups.md.`,
 	f.StringVar(&cfg.Config, "config", "", "the configuration file, which need not exist")
 	f.StringVar(&signer, "signer", "", "a sole member's governance key; default: offline/governance.key by --config")
 	f.BoolVar(&sole, "sole-member", false,
-		"confirm that members and keys are unchanged, the organisation has not moved, and the old machine is off")
+		"confirm that members and keys are unchanged, the organisation has not united, and the old machine is off")
 	f.StringToStringVar(&cfg.Peers, "peer", nil, "another member and its peer address, as NAME=HOST:PORT")
 	f.StringArrayVar(&cfg.Sources, "source", nil,
 		"a further copy of the log: an export, an auditor's directory or a node's URL; may be repeated")

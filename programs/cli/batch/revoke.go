@@ -64,8 +64,8 @@ Without serials, it revokes all that each batch has published, by one operation.
 submitted. That misses a device that has another key or certificate, or that is not published. The command lists
 those, and --report writes only them. Check that they belong to the lot, and pass that report to --csv.
 
-A whole batch can also be named by its id, which "quorate cert history" shows. If your organisation has moved here from
-another ledger, the file and the id from before the move still work.`,
+A whole batch can also be named by its id, which "quorate cert history" shows. If your organisation has come here from
+another ledger, the file and the id from before uniting still work.`,
 		Example: `  quorate batch revoke --signer admin-1.key --signer admin-2.key --report missed.csv lot.batch
   quorate batch revoke --signer admin-1.key --signer admin-2.key --range ACME-000100..ACME-000299 station`,
 		Args: cobra.MinimumNArgs(1),

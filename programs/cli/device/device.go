@@ -101,7 +101,7 @@ func (n *deviceNew) run(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	written, err := n.write(cfg.Key, der)
+	written, err := n.write(cmd, cfg.Key, der)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
@@ -124,8 +124,16 @@ func (n *deviceNew) deviceKey() (crypto.Signer, error) {
 	return key, err
 }
 
+func writeKey(cmd *cobra.Command, path string, key crypto.Signer) error {
+	passphrase, err := cli.PassphraseFor(cmd, path)
+	if err != nil {
+		return err
+	}
+	return keystore.Write(path, key, passphrase)
+}
+
 // write writes the certificate, and a key file unless --key names one.
-func (n *deviceNew) write(key crypto.Signer, der []byte) (*cli.Summary, error) {
+func (n *deviceNew) write(cmd *cobra.Command, key crypto.Signer, der []byte) (*cli.Summary, error) {
 	if err := os.MkdirAll(n.out, 0o755); err != nil {
 		return nil, err
 	}
@@ -138,7 +146,7 @@ func (n *deviceNew) write(key crypto.Signer, der []byte) (*cli.Summary, error) {
 	}
 	var err error
 	if n.key == "" {
-		err = ca.WriteKey(keyFile, key)
+		err = writeKey(cmd, keyFile, key)
 	} else {
 		err = keystore.WriteReference(keyFile, n.key)
 	}

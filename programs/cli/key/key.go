@@ -27,7 +27,10 @@ func newKeyNew() *cobra.Command {
 		Short: "Generate a key pair",
 		Long: `Generate a key, and write it to NAME.key (PKCS #8 PEM, mode 0600) and NAME.pub (SubjectPublicKeyInfo
 PEM). Keep NAME.key secret. Proposals and registrations contain only the public key. The command creates missing
-directories and never overwrites a file.`,
+directories and never overwrites a file.
+
+A key in a directory "offline" is encrypted if $QUORATE_KEY_PASSPHRASE_FILE or $QUORATE_KEY_PASSPHRASE is set. If
+another key there is encrypted, the command demands a passphrase.`,
 		Example: "  quorate key new new-cells/admin-1",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -39,7 +42,13 @@ directories and never overwrites a file.`,
 		if err != nil {
 			return cli.GeneratedKey{}, err
 		}
-		keys, err := cli.GenerateKeys(token, cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k})
+		file := cli.NewKeyFile{Name: strings.TrimSuffix(a[0], ".key"), Kind: k}
+		if token == "" {
+			if file.Passphrase, err = cli.PassphraseFor(cmd, file.Name+".key"); err != nil {
+				return cli.GeneratedKey{}, err
+			}
+		}
+		keys, err := cli.GenerateKeys(token, file)
 		if err != nil {
 			return cli.GeneratedKey{}, err
 		}

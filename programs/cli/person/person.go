@@ -4,10 +4,8 @@ package person
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"slices"
 	"time"
@@ -15,8 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/ca/esim"
-	"github.com/quorate-pki/quorate/ca/keystore"
-	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -203,7 +199,8 @@ func newRemoveKey() *cobra.Command {
 func newPseudonym() *cobra.Command {
 	var contract, provider, keyName string
 	var withdraw bool
-	cmd := personCommand(&cobra.Command{
+	var cmd *cobra.Command
+	cmd = personCommand(&cobra.Command{
 		Use:   "pseudonym PERSON --contract NAME [--provider ORG] (--key KEY | --withdraw)",
 		Short: "Register the key under which a person acts in a contract",
 		Long: `Appoint a key to the role "person" in one contract. The ledger learns that the key belongs to a
@@ -217,10 +214,7 @@ subscriber of this operator, but not to which one. A person has one pseudonym fo
 		if err != nil {
 			return nil, err
 		}
-		key, err := keystore.Create(keyName, profile.P256)
-		if errors.Is(err, fs.ErrExist) {
-			key, err = keystore.Open(keyName)
-		}
+		key, err := cli.EnsureKey(cmd, keyName)
 		if err != nil {
 			return nil, err
 		}

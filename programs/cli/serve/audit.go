@@ -105,13 +105,13 @@ func newAuditVerify() *cobra.Command {
 		Long: `Check an export, or else the trail of a running service, against its anchors on the ledger. The
 command trusts only the trust policy. It exits with 1 if a record was edited, or removed before the end of its
 retention. It lists the gaps that the operator has accepted after a restore, but they do not change the exit code.
-If the organisation has moved from another ledger, --archive also checks the anchors from before the move.`,
+If the organisation has come from another ledger, --archive also checks the anchors from before uniting.`,
 		Example: "  quorate serve audit verify trail.jsonl --node https://node.example --policy policy",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	var svc cli.Service
 	svc.Flags(cmd)
-	archive := cmd.Flags().String("archive", "", "directory with the anchors from before a move, such as DIR/archive")
+	archive := cmd.Flags().String("archive", "", "directory with the anchors from before uniting, such as DIR/archive")
 	return cli.Query(cmd, new(cli.Remote),
 		func(cmd *cobra.Command, c *client.Client, args []string) (report *audittrail.Report, err error) {
 			anchors := anchorSource{c, *archive}

@@ -1,4 +1,4 @@
-// Package start holds the commands "init" and "join", with which an organisation starts alone or joins others.
+// Package start holds the commands "init", "join" and "unite", with which an organisation starts alone or joins others.
 package start
 
 import (

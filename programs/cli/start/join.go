@@ -37,6 +37,7 @@ type joinFlags struct {
 	seat                          joining.Seat
 	delay                         time.Duration
 	replica                       bool
+	uniting                       bool // the command is "unite"
 	channel                       string
 	further                       installation.Further
 }
@@ -58,9 +59,7 @@ With --operator, the folder also gets a CA and a service, as from "quorate init"
 --service-host for OCSP and CRLs, so choose a name that will last. An operator that is registered already names one of
 its admin keys with --admin, and needs no vote for a service.
 
-If DIR is from "quorate init", its organisation moves to the other ledger with its CA, its devices and its people. It
-applies as it is, so give only --node, --confirmed and, to become a member, --host. After the vote, stop the daemon
-and run the command again with DIR alone. See docs/guides/uniting.md.
+An organisation that has started alone with "quorate init" runs "quorate unite" instead.
 
 With --replica, the command creates the folder of a replica, which serves the log without being a member and needs no
 application. It serves other machines only with --host. See docs/guides/replica.md.
@@ -141,14 +140,20 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
+	alone, err := joining.StartedAlone(j.dir)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	moved, err := joining.Moved(j.dir)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
 	switch {
-	case joining.Moving(j.dir):
-		return j.asMover(j.move)
+	case alone:
+		return nil, input.Usage(fmt.Errorf("%s has an installation already; choose another directory or, to take its organisation to another ledger, run: quorate unite %[1]s", j.dir))
 	case exists:
 		return j.resume()
-	case joining.StartedAlone(j.dir):
-		return j.asMover(j.applyToMove)
-	case joining.Moved(j.dir):
+	case moved:
 		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
 	}
 	if reader, _ := j.ReaderKey(); j.operator && reader != nil && j.channel != "main" { // config reports a bad key.
@@ -320,9 +325,18 @@ func readAdmins(files []string) (admins [][]byte, _ error) {
 	return admins, nil
 }
 
-// resumeConfig converts the flags for a folder that has an application, and allows one further flag. It refuses those
-// that describe an application, because the command would ignore them.
-func (j *joinFlags) resumeConfig(further string) (cfg joining.ResumeConfig, err error) {
+// onlyFlags returns a usage error if a flag is set that is not allowed. In format, %s stands for that flag's name.
+func (j *joinFlags) onlyFlags(allowed, format string) (err error) {
+	j.Cmd.Flags().Visit(func(f *pflag.Flag) {
+		if !slices.Contains(strings.Fields(allowed+" node yes json"), f.Name) {
+			err = input.Usage(fmt.Errorf(format, f.Name))
+		}
+	})
+	return err
+}
+
+// resumeConfig converts the flags for a folder that has an application.
+func (j *joinFlags) resumeConfig() (cfg joining.ResumeConfig, err error) {
 	cfg = joining.ResumeConfig{Dir: j.dir, Accept: j.acceptDecisions}
 	if len(j.signing.Signers) > 0 {
 		cfg.Signer = j.signing.Signers[0]
@@ -331,12 +345,16 @@ func (j *joinFlags) resumeConfig(further string) (cfg joining.ResumeConfig, err 
 		cfg.Nodes = j.Nodes
 	}
 	cfg.Reader, err = j.ReaderKey()
-	return cfg, cmp.Or(j.onlyFlags("reader signer "+further, "the folder has an application already, which --%s cannot change; name only the folder to continue, or choose another directory"), err)
+	return cfg, err
 }
 
 // resume brings an existing folder up to date.
 func (j *joinFlags) resume() (*cli.Summary, error) {
-	cfg, err := j.resumeConfig("offer cosigner valid")
+	err := j.onlyFlags("reader signer offer cosigner valid", "the folder has an application already, which --%s cannot change; name only the folder to continue, or choose another directory")
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := j.resumeConfig()
 	if err != nil {
 		return nil, err
 	}

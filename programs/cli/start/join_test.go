@@ -22,7 +22,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // A soleLedger is a running ledger of the member ca-a, and a directory for applicants.
@@ -235,43 +234,6 @@ func TestJoinAgain(t *testing.T) {
 	l.gov(cli.ExitUsage, "nothing was signed", "propose", l.founder, "--approve", second)
 	l.gov(cli.ExitYes, "any one of the 3 members", "propose", l.founder, second)
 	l.run(cli.ExitYes, "waits for votes", "join", l.path("acme-cells"))
-}
-
-// An organisation that has started alone is refused before anything changes. e2e/scripts has the moves that succeed.
-func TestMoveIsRefused(t *testing.T) {
-	t.Parallel()
-	l := newSoleLedger(t)
-	start := func(name string, flags ...string) string {
-		port := testkit.Must(freeport.Range(installation.PortCount))
-		l.run(cli.ExitYes, "", append([]string{"init", l.path(name), "--vendor", "--port", strconv.Itoa(port)},
-			flags...)...)
-		return l.path(name)
-	}
-	further := []string{"--dns", "lab.example", "--channel", "lab", "--main-node", l.node, "--main-policy", l.policy}
-	for dir, want := range map[string]reason.Code{
-		start("name", "--dns", "other.example", "--org", "op-one"): reason.NameTaken,
-		start("domain", "--dns", "inner.op-one.example"):           reason.NamespaceOverlap,
-		start("channel", further...):                               reason.CannotMove,
-	} {
-		l.run(cli.ExitNo, want.String(), "join", dir, "--node", l.node, l.confirmed)
-		if _, err := os.Stat(filepath.Join(dir, installation.MovingDir)); err == nil {
-			t.Errorf("%s has an application", dir)
-		}
-	}
-}
-
-// The members have admitted a node whose keys the owner has deleted, so a second application needs its own vote.
-func TestMoveAfterGivingUpASeat(t *testing.T) {
-	t.Parallel()
-	l := newSoleLedger(t)
-	dir, port := l.path("beta"), testkit.Must(freeport.Range(installation.PortCount))
-	l.run(cli.ExitYes, "", "init", dir, "--dns", "beta.example", "--vendor", "--port", strconv.Itoa(port))
-	apply := []string{"join", dir, "--node", l.node, l.confirmed, "--host", "localhost"}
-	l.run(cli.ExitYes, "applies to move", apply...)
-	l.gov(cli.ExitYes, "", "propose", l.founder, "--yes", filepath.Join(dir, "application"))
-	testkit.Check(t, os.RemoveAll(filepath.Join(dir, installation.MovingDir)))
-	l.run(cli.ExitYes, "applies to move", apply...)
-	l.run(cli.ExitYes, "No proposal has the application", "join", dir, "--yes")
 }
 
 func TestFingerprintDoesNotApproveALongDelay(t *testing.T) {

@@ -23,15 +23,16 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/joining"
 )
 
-// joined is the JSON form of the result of "quorate join".
+// joined is the JSON form of the result of "quorate join" and "quorate unite".
 type joined struct {
-	Organisation string        `json:"organisation,omitempty"`
-	Stage        joining.Stage `json:"stage"`
-	Application  string        `json:"application,omitempty"` // the path of the file
-	Fingerprint  string        `json:"application_fingerprint,omitempty"`
-	Proposal     uint64        `json:"proposal,omitempty"` // log index
-	Config       string        `json:"config,omitempty"`   // only with a node or a new service
-	Context      string        `json:"context,omitempty"`  // only if this run saved one
+	Organisation string                    `json:"organisation,omitempty"`
+	Stage        joining.Stage             `json:"stage,omitempty"` // of the application
+	Uniting      installation.UnitingStage `json:"uniting,omitempty"`
+	Application  string                    `json:"application,omitempty"` // the path of the file
+	Fingerprint  string                    `json:"application_fingerprint,omitempty"`
+	Proposal     uint64                    `json:"proposal,omitempty"` // log index
+	Config       string                    `json:"config,omitempty"`   // only with a node or a new service
+	Context      string                    `json:"context,omitempty"`  // only if this run saved one
 }
 
 // path returns a path of the folder's layout.
@@ -43,6 +44,9 @@ func (j *joinFlags) newJoined(a *governance.Application, stage joining.Stage) *j
 		Stage:        stage,
 		Application:  j.path(joining.ApplicationFile),
 		Fingerprint:  fmt.Sprintf("%x", a.Fingerprint()),
+	}
+	if j.uniting {
+		r.Uniting = installation.StageVote
 	}
 	if a.Seat != nil || j.operator {
 		r.Config = j.path(installation.ConfigName)
@@ -58,9 +62,9 @@ func (j *joinFlags) acceptTerms(terms []joining.Term, validated bool) error {
 	}
 	j.printTerms(heading, terms)
 	contexts, _ := cli.SavedContexts(j.Cmd.Context()) // Saving the new context reports the error.
-	if !joining.StartedAlone(j.dir) && j.channel == "main" &&
+	if !j.uniting && j.channel == "main" &&
 		slices.ContainsFunc(contexts, func(c cli.FolderContext) bool { return c.Name == j.form.Name }) {
-		cli.PrintLine(j.Cmd.ErrOrStderr(), "quorate: warning: you have a context %s. If that organisation has started alone, run quorate join on its existing folder instead. A new folder knows none of its revocations; see docs/guides/uniting.md", j.form.Name)
+		cli.PrintLine(j.Cmd.ErrOrStderr(), "quorate: warning: you have a context %s. If that organisation has started alone, run quorate unite on its existing folder instead. A new folder knows none of its revocations; see docs/guides/uniting.md", j.form.Name)
 	}
 	return cli.Confirm(j.Cmd, "This writes an application to join on these terms into %s.", j.dir)
 }
@@ -202,11 +206,11 @@ func (j *joinFlags) describeStatus(status *joining.Status) (s *cli.Summary) {
 		s = cli.Summarise(r, "Proposal %d has admitted %s as a candidate.", r.Proposal, a.Name)
 	case joining.Registered:
 		s = cli.Summarise(r, "%s is registered.", a.Name)
-		j.addRoleSteps(s, a.Organisation)
+		j.addRoleSteps(s, status)
 	case joining.Member:
 		s = cli.Summarise(r, "%s is a member, in member set %d.", a.Name, status.Members.Number)
 		s.Add("%s", governance.HandOutPolicy)
-		j.addRoleSteps(s, a.Organisation)
+		j.addRoleSteps(s, status)
 	}
 	switch {
 	case status.Ahead != nil:
@@ -214,7 +218,7 @@ func (j *joinFlags) describeStatus(status *joining.Status) (s *cli.Summary) {
 		s.Add("Once it has joined, run this command again. It then writes a new application for you to send.")
 	case status.Stage == joining.Unproposed || status.Stage == joining.Renewed:
 		addSendSteps(s, r)
-	case a.Seat != nil && status.Stage != joining.Member && !joining.Moving(j.dir):
+	case a.Seat != nil && status.Stage != joining.Member && !j.uniting:
 		s.Add("%s", j.askOwnNode(r.Config))
 	}
 	return s
@@ -249,9 +253,10 @@ func (j *joinFlags) askOwnNode(config string) string {
 	return "Its node reports: " + cmp.Or(h.Error, "it runs")
 }
 
-// addRoleSteps adds the commands with which a vendor begins. org may be nil.
-func (j *joinFlags) addRoleSteps(s *cli.Summary, org *ledger.Organisation) {
-	if org != nil && org.Roles&ledger.RoleVendor != 0 && !joining.HasArchive(j.dir) {
+// addRoleSteps adds the commands with which a vendor begins.
+func (j *joinFlags) addRoleSteps(s *cli.Summary, status *joining.Status) {
+	org := status.Application.Organisation
+	if org != nil && org.Roles&ledger.RoleVendor != 0 && !j.uniting && !status.United {
 		s.Add("").Add("Register the line key once, with your admins' keys. It then signs your lots:")
 		s.Add("").Add("  quorate org key register --org %s --signer %s %s",
 			org.Name, quote(j.path(installation.AdminKey)), quote(j.path(installation.LineKey)))

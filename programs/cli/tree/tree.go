@@ -40,7 +40,8 @@ func New() *cobra.Command {
 	root := cli.Noun("quorate", "Certificates published by a consortium instead of issued by an authority")
 	root.Long = "Quorate publishes certificates through a consortium instead of an authority."
 	root.Example = "  quorate demo"
-	addGroup(root, "Anybody", start.NewInit(), start.NewJoin(), backups.NewBackup(), backups.NewRestore(),
+	addGroup(root, "Anybody", start.NewInit(), start.NewJoin(), start.NewUnite(),
+		backups.NewBackup(), backups.NewRestore(),
 		pages.NewCommand(New), demo.New(), demo.NewUp(), signing.NewSign(), cli.NewContext(), key.New())
 	addGroup(root, "Vendors", batch.New(), device.New(), org.New())
 	addGroup(root, "Relying parties", cert.New(), policy.New(), gateway.New(), did.New())

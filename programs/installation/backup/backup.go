@@ -53,8 +53,8 @@ func Write(ctx context.Context, config, to string, now time.Time) (*Written, err
 	if err != nil {
 		return nil, err
 	}
-	if _, err := os.Lstat(filepath.Join(cfg.Dir, installation.TargetFile)); err == nil {
-		return nil, reason.New(reason.Moving, "finish the move first, with: quorate join %s", cfg.Dir)
+	if _, err := os.Lstat(filepath.Join(cfg.Dir, installation.UnitingFile)); err == nil {
+		return nil, reason.New(reason.Uniting, "finish uniting first, with: quorate unite %s", cfg.Dir)
 	}
 	if _, err := os.Lstat(to); err == nil {
 		return nil, reason.New(reason.BackupUnusable, "%s exists already; choose a new name", to)

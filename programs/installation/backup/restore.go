@@ -186,8 +186,8 @@ func (r *restore) addFiles(context.Context) error {
 		return member.CheckRestored(r.Config)
 	case r.Backup == "":
 		return nil
-	case r.hasMovedSince():
-		return reason.New(reason.BackupUnusable, "the organisation in %s has moved to another ledger since %s, which would revive the old one; use a later backup", r.dir, r.Backup)
+	case r.hasUnitedSince():
+		return reason.New(reason.BackupUnusable, "the organisation in %s has united with another ledger since %s, which would revive the old one; use a later backup", r.dir, r.Backup)
 	case !exists(r.Config):
 		if err := r.addConfig(); err != nil {
 			return err
@@ -212,8 +212,8 @@ func (r *restore) addFiles(context.Context) error {
 	return nil
 }
 
-// hasMovedSince reports whether the backup is of the ledger that the folder has in its archive.
-func (r *restore) hasMovedSince() bool {
+// hasUnitedSince reports whether the backup is of the ledger that the folder has in its archive.
+func (r *restore) hasUnitedSince() bool {
 	genesis, _ := os.ReadFile(filepath.Join(r.dir, installation.ArchiveGenesis)) // Most folders have none.
 	old, err := member.NewChannelOf(genesis)
 	return err == nil && fmt.Sprintf("%x", old.ID) == r.archive.Channel

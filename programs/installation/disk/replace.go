@@ -15,12 +15,28 @@ import (
 // Copy copies a file or a directory with its permissions, also to another disk. The copy is durable, and gets its name
 // only when it is complete. It replaces a file of that name, but not a directory. Copy follows links in the source. A
 // crash may leave to+".tmp", which the next call removes.
-func Copy(from, to string) error {
+func Copy(from, to string) error { return copyAtomically(from, to, copyFile) }
+
+// Link is like [Copy], but makes hard links where the file system allows that, which takes neither time nor space. Use
+// it only for files that nobody changes under their old names any more.
+func Link(from, to string) error {
+	return copyAtomically(from, to, func(from, to string, perm fs.FileMode) error {
+		if os.Link(from, to) == nil {
+			return nil
+		}
+		return copyFile(from, to, perm)
+	})
+}
+
+// A fileCopier copies one regular file to a new name.
+type fileCopier func(from, to string, perm fs.FileMode) error
+
+func copyAtomically(from, to string, copyFile fileCopier) error {
 	tmp := to + ".tmp"
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
-	if err := copyTree(from, tmp); err != nil {
+	if err := copyTree(from, tmp, copyFile); err != nil {
 		return errors.Join(err, os.RemoveAll(tmp))
 	}
 	if err := Rename(tmp, to); err != nil {
@@ -29,7 +45,7 @@ func Copy(from, to string) error {
 	return nil
 }
 
-func copyTree(from, to string) error {
+func copyTree(from, to string, copyFile fileCopier) error {
 	info, err := os.Stat(from)
 	if err != nil {
 		return err
@@ -48,7 +64,7 @@ func copyTree(from, to string) error {
 		return err
 	}
 	for _, name := range names {
-		if err := copyTree(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+		if err := copyTree(filepath.Join(from, name), filepath.Join(to, name), copyFile); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,6 @@
 // Package joining is the applicant's side of "quorate join". [Create] makes the folder of an organisation that joins
-// a running ledger, and [Resume] brings that folder's application up to date. [Apply] and [Move] do the same for the
-// folder of an organisation that has started alone, and then move what it has to the new ledger.
+// a running ledger, and [Resume] brings that folder's application up to date. [Unite], which is "quorate unite", does
+// both for the folder of an organisation that has started alone, and then takes what it has to the new ledger.
 //
 // The folder has the layout of package installation, the file "application" for the members, and a record of what was
 // applied for in state/join.json. An applicant that runs no node gets no copy of the log.

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -36,11 +37,6 @@ const (
 	Candidate  Stage = "candidate"  // the applicant becomes a member once its node is ready
 	Registered Stage = "registered" // the end for an applicant that runs no node
 	Member     Stage = "member"
-
-	// Only an organisation that has started alone has these stages.
-
-	Approved Stage = "approved" // the move waits for the owner to stop the daemon
-	Switched Stage = "switched" // the folder has just moved
 )
 
 // ResumeConfig describes a folder that [Create] has made.
@@ -68,6 +64,8 @@ type Status struct {
 	Proposal *wire.ProposalPage
 	// Ahead is another applicant that the members have approved, and that must join first. It is usually nil.
 	Ahead *governance.Candidate
+	// United says that the folder has come from a ledger of its own.
+	United bool
 
 	nodes  []string // the configured URLs
 	client *client.Client
@@ -85,9 +83,20 @@ func Exists(dir string) (bool, error) {
 
 // Moved reports whether dir is what remains of a member's folder from [Create] after its configuration and its state
 // have moved elsewhere. A founder's folder has a root certificate and no application.
-func Moved(dir string) bool {
-	return (has(dir, ApplicationFile) || has(dir, installation.GovernanceKey) && !has(dir, installation.RootName)) &&
-		!has(dir, installation.StateDir) && !has(dir, installation.ConfigName)
+func Moved(dir string) (bool, error) {
+	names, err := disk.Children(dir)
+	if err != nil {
+		return false, err
+	}
+	switch {
+	case slices.Contains(names, installation.StateDir), slices.Contains(names, installation.ConfigName):
+		return false, nil
+	case slices.Contains(names, ApplicationFile):
+		return true, nil
+	case slices.Contains(names, installation.RootName):
+		return false, nil
+	}
+	return disk.Exists(in(dir, installation.GovernanceKey))
 }
 
 // A resumption is one run of Resume.
@@ -149,6 +158,9 @@ func (r *resumption) open() error {
 	}
 	if err != nil {
 		return input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	if r.United, err = disk.Exists(in(r.Dir, ArchivePolicy)); err != nil {
+		return err
 	}
 	if err := r.connect(saved); err != nil {
 		return err

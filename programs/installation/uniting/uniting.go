@@ -1,12 +1,12 @@
-// Package moving submits what an organisation has on its own ledger to another ledger, under the same rules as
-// anybody. Package joining calls it when "quorate join" takes an existing folder.
+// Package uniting submits what an organisation has on its own ledger to another ledger, under the same rules as
+// anybody. Package joining calls it when "quorate unite" is in the stage copy.
 //
-// [Survey] tells the owner what would happen. The move itself is [Statuses], [Devices] and [Compare], in that order.
+// [Survey] tells the owner what would happen. The copy itself is [Statuses], [Devices] and [Compare], in that order.
 // Each of them reads the old ledger's final state, and not its history. Each can be repeated after a crash.
 //
 // Each lot becomes an ordinary batch on the new ledger. Its nonce derives from the old batch's id, so a recall can find
 // it by that id (batch.Resolve).
-package moving
+package uniting
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Config describes a move. The old ledger accepts no transactions any more.
+// Config describes the copy. The old ledger accepts no transactions any more.
 type Config struct {
 	Old      record.Reader
 	New      *client.Client
@@ -32,8 +32,8 @@ type Config struct {
 	Keys []ledger.Signer
 	// Successor returns the key that replaces a line key. It returns the same key after a crash.
 	//
-	// For the zero hash, it returns the move's own key. That key publishes the devices that have no line key with a
-	// successor, and may publish in all namespaces. The caller deletes it when the move is over.
+	// For the zero hash, it returns the temporary key. That key publishes the devices that have no line key with a
+	// successor, and may publish in all namespaces. The caller deletes it when uniting is over.
 	Successor func(old ledger.Hash) (key ledger.Signer, spki []byte, err error)
 	// Dir receives the files ID.batch and ID.receipts for each lot, where ID is the lot's id on the old ledger. The
 	// certificates that were in no lot get the files unbatched-KEY.batch and unbatched-KEY.receipts.
@@ -67,7 +67,7 @@ func (cfg *Config) expired(p *record.Publication) bool {
 }
 
 // operate sends one transaction to the new ledger, and returns its result codes. It fails if an operation was refused
-// for a cause that passes, because the move must then be repeated instead of leaving something behind.
+// for a cause that passes, because uniting must then be repeated instead of leaving something behind.
 func (cfg *Config) operate(
 	ctx context.Context, bodies [][]byte, mode ledger.Mode, signers ...ledger.Signer,
 ) ([]reason.Code, error) {

@@ -4,13 +4,12 @@ import (
 	"context"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// MovedFile is the path in a folder of the file that exists once its organisation has begun to move to another ledger.
+// UnitingFile is the path in a folder of the file that exists while its organisation is uniting with another ledger.
 // A node that starts with that file serves statuses, and refuses every transaction.
-const MovedFile = bootstrap.NodeDir + "/moved"
+const UnitingFile = "state/uniting.json"
 
 // refuser is the ledger.Submitter of such a node.
 type refuser struct{}
@@ -23,5 +22,5 @@ func (r refuser) Submit(ctx context.Context, submission []byte) (ledger.Result, 
 
 // DryRun implements ledger.Submitter.
 func (refuser) DryRun(context.Context, []byte) ([]ledger.Verdict, error) {
-	return nil, reason.New(reason.Moving, "send this transaction to the new ledger")
+	return nil, reason.New(reason.Uniting, "send this transaction to the new ledger")
 }

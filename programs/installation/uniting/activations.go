@@ -1,4 +1,4 @@
-package moving
+package uniting
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// An activation is one that moves, with an identity certificate by which the new ledger finds the device.
+// An activation is one to copy, with an identity certificate by which the new ledger finds the device.
 type activation struct {
 	record.Activation
 	what        string // its name for Config.Left
@@ -22,8 +22,8 @@ type activation struct {
 }
 
 // activate repeats the activations. One that is suspended or revoked gets that status in the same transaction, so it is
-// never good. A revoked one has to move because it keeps the service from activating the device again.
-func (m *move) activate(ctx context.Context) error {
+// never good. A revoked one is copied because it keeps the service from activating the device again.
+func (m *copier) activate(ctx context.Context) error {
 	produce := func(add func(*activation)) error {
 		var previous []byte
 		return scan(ctx, m.Old, record.KindLifecycle, nil, func(key []byte, event *record.Lifecycle) error {
@@ -42,8 +42,8 @@ func (m *move) activate(ctx context.Context) error {
 	return inParts(ctx, ledger.OperationsFor(len(m.Admins))/2, produce, m.sendActivations)
 }
 
-// activationOf returns the activation of a device, or nil if it has none that can move and still has an effect.
-func (m *move) activationOf(ctx context.Context, device []byte) (*activation, error) {
+// activationOf returns the activation of a device, or nil if it has none that can be copied and still has an effect.
+func (m *copier) activationOf(ctx context.Context, device []byte) (*activation, error) {
 	get := record.GetterOf(ctx, m.Old)
 	var d record.Device
 	_, err := get.Into(record.KindDevice, device, &d)
@@ -82,7 +82,7 @@ func (m *move) activationOf(ctx context.Context, device []byte) (*activation, er
 	return &activation{*a, what, ledger.PublishedIn(publication), ledger.Sum(entry)}, nil
 }
 
-func (m *move) sendActivations(ctx context.Context, activations []*activation) error {
+func (m *copier) sendActivations(ctx context.Context, activations []*activation) error {
 	certificates := make([][]byte, len(activations))
 	for i, a := range activations {
 		certificates[i] = a.certificate
@@ -93,7 +93,7 @@ func (m *move) sendActivations(ctx context.Context, activations []*activation) e
 	}
 	var changes []change
 	for i, d := range devices {
-		if d == nil { // The move has a receipt for the certificate, and a node's denial has no proof.
+		if d == nil { // Uniting has a receipt for the certificate, and a node's denial has no proof.
 			return reason.New(reason.UnknownCertificate, "%s: the node denies that the device is published; run the command again, and tell the members if this repeats", activations[i].what)
 		}
 		some, err := m.changesFor(ctx, activations[i], d)
@@ -107,8 +107,8 @@ func (m *move) sendActivations(ctx context.Context, activations []*activation) e
 
 // changesFor returns the changes that give a device its activation. A status that restricts is sent in every run,
 // whatever the node reports. The activation is only ever the device's first lifecycle step, so a node that hides a
-// later one cannot make the move undo a revocation.
-func (m *move) changesFor(ctx context.Context, a *activation, d *client.Device) ([]change, error) {
+// later one cannot make uniting undo a revocation.
+func (m *copier) changesFor(ctx context.Context, a *activation, d *client.Device) ([]change, error) {
 	first := d.Certificates[0].LogIndex
 	activate := change{a.what, ledger.EncodeBody(ledger.OpActivate,
 		ledger.Activate{Target: d.Key, Previous: first, Attested: &a.entry})}
@@ -138,7 +138,7 @@ func (m *move) changesFor(ctx context.Context, a *activation, d *client.Device) 
 // whileResumed sends operations that the ledger refuses for a suspended device. One transaction resumes the device,
 // runs them and suspends it again, or does nothing at all. So the device is good in no final state. The caller learns
 // the outcome by repeating the last operation.
-func (m *move) whileResumed(ctx context.Context, d *client.Device, bodies ...[]byte) error {
+func (m *copier) whileResumed(ctx context.Context, d *client.Device, bodies ...[]byte) error {
 	for _, c := range d.Certificates {
 		if c.Status != ledger.Suspended {
 			continue

@@ -17,64 +17,64 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 )
 
-func newBenchMove() *cobra.Command {
-	b := &moveBench{}
+func newBenchUnite() *cobra.Command {
+	b := &uniteBench{}
 	cmd := b.command(b.run, &cobra.Command{
-		Use:   "move [--devices 24000] [--json]",
-		Short: "Speed and memory of moving a vendor's devices to another ledger",
-		Long: `Submit one lot to a ledger with one member, and then move it to another one as "quorate join" does.
-The move's time includes starting the old node, writing the new batch and comparing both ledgers. Writes stop for that
+		Use:   "unite [--devices 24000] [--json]",
+		Short: "Speed and memory of copying a vendor's devices to another ledger",
+		Long: `Submit one lot to a ledger with one member, and then copy it to another one as "quorate unite" does.
+The time includes starting the old node, writing the new batch and comparing both ledgers. Writes stop for that
 long. Its memory includes the old node, which runs in the same process.`,
-		Example: "  quorate-bench move\n  quorate-bench move --devices 1000000 --json",
+		Example: "  quorate-bench unite\n  quorate-bench unite --devices 1000000 --json",
 	})
-	cmd.count(&b.count, "devices", benchCertificates, 1, 20_000_000, "devices to move")
+	cmd.count(&b.count, "devices", benchCertificates, 1, 20_000_000, "devices to copy")
 	return cmd.Command
 }
 
-// moveFigures is what "move --json" prints.
-type moveFigures struct {
+// uniteFigures is what "unite --json" prints.
+type uniteFigures struct {
 	Devices         int     `json:"devices"`
 	SubmitPerSecond float64 `json:"submit_per_second"`
-	MovePerSecond   float64 `json:"move_per_second"`
+	UnitePerSecond  float64 `json:"unite_per_second"`
 	Ratio           float64 `json:"ratio"`
-	MoveSeconds     float64 `json:"move_seconds"`
-	MovePeakMiB     float64 `json:"move_peak_mib"`
+	UniteSeconds    float64 `json:"unite_seconds"`
+	UnitePeakMiB    float64 `json:"unite_peak_mib"`
 	SurveySeconds   float64 `json:"survey_seconds"`
 }
 
-func (r *moveFigures) table(w table) {
+func (r *uniteFigures) table(w table) {
 	w.row("devices", "%d", r.Devices)
 	w.row("batch submit", "%.0f/s", r.SubmitPerSecond)
-	w.row("the move", "%.0f/s, at most %.0f MiB with the old node", r.MovePerSecond, r.MovePeakMiB)
+	w.row("uniting", "%.0f/s, at most %.0f MiB with the old node", r.UnitePerSecond, r.UnitePeakMiB)
 	w.row("ratio", "%.2f", r.Ratio)
-	w.row("writes stop for", "%.1f s", r.MoveSeconds)
+	w.row("writes stop for", "%.1f s", r.UniteSeconds)
 	w.row("the survey before the vote", "%.1f s", r.SurveySeconds)
 }
 
-// moveBench is one run of "move". Its own consortium is the old ledger, and the new one is in the subdirectory "new".
-type moveBench struct{ batchBench }
+// uniteBench is one run of "unite". Its own consortium is the old ledger, and the new one is in the subdirectory "new".
+type uniteBench struct{ batchBench }
 
-func (b *moveBench) run() (figures, error) {
+func (b *uniteBench) run() (figures, error) {
 	b.members = 1
-	r, there := &moveFigures{Devices: b.count}, b.bench
+	r, there := &uniteFigures{Devices: b.count}, b.bench
 	if _, err := b.onConsortium(func() (figures, error) { return nil, b.submit(r) })(); err != nil {
 		return nil, err
 	}
 	there.dir = b.path("new")
 	return there.onConsortium(func() (figures, error) {
-		b.logf("moving")
-		moved, err := b.step(append([]string{"move", b.dir}, there.urls()...)...)
-		r.MoveSeconds, r.MovePeakMiB, r.MovePerSecond = moved.Seconds, moved.MiB, float64(b.count)/moved.Seconds
-		r.Ratio = r.MovePerSecond / r.SubmitPerSecond
+		b.logf("uniting")
+		cost, err := b.step(append([]string{"unite", b.dir}, there.urls()...)...)
+		r.UniteSeconds, r.UnitePeakMiB, r.UnitePerSecond = cost.Seconds, cost.MiB, float64(b.count)/cost.Seconds
+		r.Ratio = r.UnitePerSecond / r.SubmitPerSecond
 		return r, err
 	})()
 }
 
 // submit makes the lot, submits it to the old ledger, and surveys that.
-func (b *moveBench) submit(r *moveFigures) error {
+func (b *uniteBench) submit(r *uniteFigures) error {
 	line := b.path("consortium", "orgs", "acme-cells", "line.key")
 	_, err := b.step("batch", "new", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", 1, b.count),
 		"--signer", line, "--out", b.path("lot.batch"), "--key-archive", b.path("keys.tar"))
@@ -88,19 +88,19 @@ func (b *moveBench) submit(r *moveFigures) error {
 		return err
 	}
 	begin := time.Now()
-	_, err = moving.Survey(b.ctx, b.clients[0], org.ID, begin)
+	_, err = uniting.Survey(b.ctx, b.clients[0], org.ID, begin)
 	r.SurveySeconds, r.SubmitPerSecond = time.Since(begin).Seconds(), float64(b.count)/submitted.Seconds
 	return err
 }
 
-// moveStep moves acme-cells from the old ledger to the nodes. dir is the directory of a moveBench.
-func moveStep(ctx context.Context, old record.Reader, dir string, nodes []string) (err error) {
+// uniteStep copies acme-cells from the old ledger to the nodes. dir is the directory of a uniteBench.
+func uniteStep(ctx context.Context, old record.Reader, dir string, nodes []string) (err error) {
 	there := bench{dir: filepath.Join(dir, "new")}
 	var left []error
 	var line record.RegisteredKey
-	cfg := moving.Config{
+	cfg := uniting.Config{
 		Old:      old,
-		Dir:      filepath.Join(dir, "moved"),
+		Dir:      filepath.Join(dir, "united"),
 		Left:     func(what, why string) { left = append(left, fmt.Errorf("%s stayed behind: %s", what, why)) },
 		Progress: func(int, int) {},
 		Now:      time.Now,
@@ -127,7 +127,8 @@ func moveStep(ctx context.Context, old record.Reader, dir string, nodes []string
 		return err
 	}
 	cfg.From, cfg.To, cfg.Admins = line.Owner, org.ID, admins
-	for _, step := range []func(context.Context, moving.Config) error{moving.Statuses, moving.Devices, moving.Compare} {
+	steps := []func(context.Context, uniting.Config) error{uniting.Statuses, uniting.Devices, uniting.Compare}
+	for _, step := range steps {
 		if err := step(ctx, cfg); err != nil {
 			return err
 		}

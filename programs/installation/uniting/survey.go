@@ -1,4 +1,4 @@
-package moving
+package uniting
 
 import (
 	"cmp"
@@ -15,24 +15,27 @@ import (
 // A Line is one sentence of an [Inventory], such as "3 expired certificates".
 type Line = string
 
-// An Inventory says what a move would do with the old ledger's contents.
+// An Inventory says what uniting would do with the old ledger's contents.
 type Inventory struct {
-	Moves, Changes, Stays []Line
-	// Publications is how much of the new ledger's quota the move needs at most. It needs that on a single day.
+	Copies, Changes, Stays []Line
+	// Publications is how much of the new ledger's quota uniting needs at most. It needs that on a single day.
 	Publications uint64
 	// CAs names the CAs that must sign again, by key id. Config.Keys must have each key whose CA the service does
 	// not register.
 	CAs map[ledger.Hash]string
+	// LineKeys has the ids of the line keys that get a successor.
+	LineKeys []ledger.Hash
 }
 
 // A tally counts what is on the old ledger.
 type tally struct {
-	moving                    map[ledger.Status]int // certificates that move, by status
-	expired, ofEndedCAs       int                   // certificates that stay behind
-	refused                   int                   // certificates that are not good, and revoked registered keys
-	advances                  int                   // statuses in advance
-	lots                      map[string]bool
-	lines, endedLines, others int // line keys with and without a successor, and service keys
+	copied              map[ledger.Status]int // certificates to copy, by status
+	expired, ofEndedCAs int                   // certificates that stay behind
+	refused             int                   // certificates that are not good, and revoked registered keys
+	advances            int                   // statuses in advance
+	lots                map[string]bool
+	lines               []ledger.Hash // line keys with a successor
+	endedLines, others  int           // line keys without one, and service keys
 }
 
 // Survey reads the ledger of one organisation. The ledger may be running. Survey writes nothing. It makes two requests
@@ -42,7 +45,7 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 	if err != nil {
 		return nil, err
 	}
-	t, endedCAs := tally{moving: map[ledger.Status]int{}, lots: map[string]bool{}}, reg.endedCAs(now)
+	t, endedCAs := tally{copied: map[ledger.Status]int{}, lots: map[string]bool{}}, reg.endedCAs(now)
 	err = publications(ctx, old, org, 0, func(p *record.Publication, status ledger.Status) error {
 		if status != ledger.Good {
 			t.refused++
@@ -53,7 +56,7 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 		case endedCAs[p.Endorser]:
 			t.ofEndedCAs++
 		default:
-			t.moving[status]++
+			t.copied[status]++
 			t.lots[string(p.Batch)] = true
 		}
 		return nil
@@ -68,13 +71,13 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 		return nil, err
 	}
 	delete(t.lots, "")
-	for _, k := range reg.keys {
+	for id, k := range reg.keys {
 		if k.Countersigned(&reg.org) {
 			t.refused++
 		}
 		switch {
 		case reg.hasSuccessor(k, now):
-			t.lines++
+			t.lines = append(t.lines, id)
 		case k.Line != nil && k.Line.IsService():
 			t.others++
 		case k.Line != nil:
@@ -82,11 +85,11 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 		}
 	}
 	if reg.org.Roles&ledger.RoleOperator != 0 {
-		t.others = max(t.others-1, 0) // The key of the operator's service moves.
+		t.others = max(t.others-1, 0) // The key of the operator's service is copied.
 	}
 	cas := map[ledger.Hash]string{}
 	for _, ca := range reg.cas {
-		if reg.caMoves(ca, now) {
+		if reg.caIsCopied(ca, now) {
 			cas[ca.Key] = caName(ca)
 		}
 	}
@@ -94,19 +97,30 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 	return inventory, inventory.addContractsAndRules(ctx, old)
 }
 
+// Publishers returns the organisations that have ever published a certificate or a foreign device on a ledger.
+func Publishers(ctx context.Context, r record.Reader) (map[ledger.OrgID]bool, error) {
+	owners := map[ledger.OrgID]bool{}
+	err := scan(ctx, r, record.KindPublication, nil, func(_ []byte, p *record.Publication) error {
+		owners[p.Owner] = true
+		return nil
+	})
+	return owners, err
+}
+
 // inventory puts the counts into words.
 func (t *tally) inventory(cas map[ledger.Hash]string) *Inventory {
-	good, suspended, revoked := t.moving[ledger.Good], t.moving[ledger.Suspended], t.moving[ledger.Revoked]
+	good, suspended, revoked := t.copied[ledger.Good], t.copied[ledger.Suspended], t.copied[ledger.Revoked]
 	all := good + suspended + revoked
 	return &Inventory{
-		CAs: cas,
+		CAs:      cas,
+		LineKeys: t.lines,
 		// A certificate that is not good needs at most one status of its own and one of its key, besides itself.
 		Publications: uint64(all + 2*t.refused + t.advances),
-		Moves: slices.Concat(
+		Copies: slices.Concat(
 			count(all, "certificate", fmt.Sprintf(": %d good, %d suspended and %d revoked", good, suspended, revoked)),
 			count(len(cas), "CA", "")),
 		Changes: slices.Concat(
-			count(t.lines, "line key", ": each gets a successor, and batches that wait must be submitted first"),
+			count(len(t.lines), "line key", ": each gets a successor, and batches that wait must be submitted first"),
 			count(len(t.lots), "lot", ": each gets a new batch id and new receipts"),
 			[]Line{"activations become attested, and the keys of CA-issued identities unproven", "every DID changes"}),
 		Stays: slices.Concat(

@@ -1,4 +1,4 @@
-package moving_test
+package uniting_test
 
 import (
 	"os"
@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -43,14 +43,14 @@ func (s *side) newRecall(l *lot, only batch.Selection) *batch.Recall {
 	return batch.NewRecall(boards, ledger.Unspecified)
 }
 
-func TestOldLotAfterTheMove(t *testing.T) {
+func TestOldLotAfterUniting(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	line := old.addLineKey(ledger.OwnerQuota)
 	l, other := old.publishLot(line, nil, "ACME-A", 3), old.publishLot(line, nil, "ACME-B", 2)
 	if code := there.recall(l); code != reason.UnknownBatch {
 		t.Fatalf("a recall before the lot has moved got %s", code)
 	}
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	testkit.Check(t, m.run(t.Context()))
 	if m.done != 5 || len(m.left) > 0 || len(m.successors) != 1 {
 		t.Fatalf("%d devices moved under %d keys, and these stayed: %q", m.done, len(m.successors), m.left)
@@ -65,7 +65,7 @@ func TestOldLotAfterTheMove(t *testing.T) {
 	}))
 	testkit.Must(verify.Receipt(there.Client.Trust(), receipt.Proof, l.certificates[1].der))
 
-	if err := there.submit(l, line); err == nil || !strings.Contains(err.Error(), "this lot has moved here") {
+	if err := there.submit(l, line); err == nil || !strings.Contains(err.Error(), "this lot has come here") {
 		t.Errorf("submitting the old batch: %v", err)
 	}
 	there.recallSerials(l, batch.Selection{"ACME-A-0": false})
@@ -76,7 +76,7 @@ func TestOldLotAfterTheMove(t *testing.T) {
 	decoy := func(key ledger.Signer, spki []byte) {
 		file := testkit.Must(os.Create(filepath.Join(t.TempDir(), "decoy")))
 		defer file.Close()
-		w := testkit.Must(batch.NewWriter(file, batch.WriterConfig{LineKey: key, SPKI: spki, Moves: new(l.ID())}))
+		w := testkit.Must(batch.NewWriter(file, batch.WriterConfig{LineKey: key, SPKI: spki, Continues: new(l.ID())}))
 		testkit.Check(t, w.Add(batch.Item{DER: certify("ACME-D", newKey(), nil).der}, 1, nil))
 		testkit.Check(t, w.Close())
 		testkit.Check(t, there.submit(&lot{File: testkit.Must(batch.Open(file))}, key))
@@ -92,14 +92,14 @@ func TestOldLotAfterTheMove(t *testing.T) {
 	there.want(ledger.Good, other.certificates...)
 }
 
-// TestRecallDuringTheMove recalls a lot of which the new ledger has only a part, because its quota ran out.
-func TestRecallDuringTheMove(t *testing.T) {
+// TestRecallDuringUniting recalls a lot of which the new ledger has only a part, because its quota ran out.
+func TestRecallDuringUniting(t *testing.T) {
 	old, there, factory := startSide(t, 100), startSide(t, 2), newAuthority("factory")
 	old.register(factory)
 	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), factory, "ACME-A", 4)
-	m := newMover(old, there, factory)
+	m := newNewcomer(old, there, factory)
 	if code, _ := reason.CodeOf(m.run(t.Context())); code != reason.QuotaDay || len(m.left) > 0 {
-		t.Fatalf("a move beyond the quota got %s, and listed %q", code, m.left)
+		t.Fatalf("uniting beyond the quota got %s, and listed %q", code, m.left)
 	}
 	if code := there.recall(l); code != reason.Accepted {
 		t.Fatal(code)
@@ -110,8 +110,29 @@ func TestRecallDuringTheMove(t *testing.T) {
 	there.must(ledger.OpPublish, last.publication(), last.key)
 	there.want(ledger.Revoked, l.certificates[0], last)
 	if !m.listed("ACME-A-0 in log entry") {
-		t.Errorf("the move has listed %q", m.left)
+		t.Errorf("uniting has listed %q", m.left)
 	}
+}
+
+// The machine is lost with the successor and the receipts, when half of a lot has arrived.
+func TestLostSuccessor(t *testing.T) {
+	old, there := startSide(t, 100), startSide(t, 2)
+	line := old.addLineKey(ledger.OwnerQuota)
+	l := old.publishLot(line, nil, "ACME-A", 4)
+	if got := testkit.Must(uniting.Publishers(t.Context(), old.Client)); len(got) != 1 || !got[old.org] {
+		t.Errorf("the publishers are %v, want only %s", got, old.org)
+	}
+	lost := newNewcomer(old, there)
+	if code, _ := reason.CodeOf(lost.run(t.Context())); code != reason.QuotaDay {
+		t.Fatal(code)
+	}
+	there.raiseQuota()
+	id := lost.successors[line.KeyID()].KeyID()
+	there.revokeInBulk(ledger.ScopeLineKey, id[:], 1e12)
+	testkit.Check(t, newNewcomer(old, there).run(t.Context()))
+	there.want(ledger.Good, l.certificates...)
+	there.recallSerials(l, batch.Selection{"ACME-A-0": false, "ACME-A-3": false})
+	there.want(ledger.Revoked, l.certificates[0], l.certificates[3])
 }
 
 func TestSuccessorsGetNoWiderTerms(t *testing.T) {
@@ -120,13 +141,13 @@ func TestSuccessorsGetNoWiderTerms(t *testing.T) {
 	l, earlier := old.publishLot(slow, nil, "ACME-A", 2), old.publishLot(stolen, nil, "ACME-B", 2)
 	id := stolen.KeyID()
 	old.revokeInBulk(ledger.ScopeLineKey, id[:], testkit.Must(old.Client.Head(t.Context())).Size)
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	testkit.Check(t, m.run(t.Context()))
 	there.want(ledger.Good, slices.Concat(l.certificates, earlier.certificates)...)
 	if m.successors[id] != nil {
 		t.Error("a stolen line key has a successor")
 	}
-	for name, old := range map[string]ledger.Hash{"successor": slow.KeyID(), "move's own key": {}} {
+	for name, old := range map[string]ledger.Hash{"successor": slow.KeyID(), "temporary key": {}} {
 		v := there.try(ledger.OpPublish, certify("ACME-C", newKey(), nil).publication(), m.successors[old])
 		if v.Code != reason.QuotaDay {
 			t.Errorf("a further publication by the %s got %s", name, v.Code)
@@ -134,7 +155,7 @@ func TestSuccessorsGetNoWiderTerms(t *testing.T) {
 	}
 }
 
-func TestCAsThatDoNotMove(t *testing.T) {
+func TestCAsThatStayBehind(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	lost, revoked, line := newAuthority("lost"), newAuthority("revoked"), old.addLineKey(ledger.OwnerQuota)
 	old.register(lost)
@@ -143,20 +164,20 @@ func TestCAsThatDoNotMove(t *testing.T) {
 	id := revoked.KeyID()
 	old.revokeInBulk(ledger.ScopeCA, id[:], testkit.Must(old.Client.Head(t.Context())).Size)
 
-	inventory := testkit.Must(moving.Survey(t.Context(), old.Client, old.org, time.Now()))
+	inventory := testkit.Must(uniting.Survey(t.Context(), old.Client, old.org, time.Now()))
 	if len(inventory.CAs) != 1 || inventory.CAs[lost.KeyID()] != `the CA "CN=lost"` || inventory.Publications != 4 ||
-		inventory.Moves[0] != "2 certificates: 2 good, 0 suspended and 0 revoked" ||
+		inventory.Copies[0] != "2 certificates: 2 good, 0 suspended and 0 revoked" ||
 		!slices.Contains(inventory.Stays, "1 certificate of expired, retired or revoked CAs") {
 		t.Errorf("the inventory is %+v", inventory)
 	}
-	later := testkit.Must(moving.Survey(t.Context(), old.Client, old.org, time.Now().AddDate(1, 0, 0)))
+	later := testkit.Must(uniting.Survey(t.Context(), old.Client, old.org, time.Now().AddDate(1, 0, 0)))
 	if later.Publications != 2 || !slices.Contains(later.Stays, "3 expired certificates") {
 		t.Errorf("a year later, the inventory is %+v", later)
 	}
 
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	if err := m.run(t.Context()); err == nil || !strings.Contains(err.Error(), `"CN=lost" must sign again`) {
-		t.Errorf("without a CA's key, the move returned %v", err)
+		t.Errorf("without a CA's key, uniting returned %v", err)
 	}
 	if v := there.register(revoked); v.Code != reason.StatusInAdvance {
 		t.Errorf("registering the revoked CA again got %s", v.Code)
@@ -172,9 +193,9 @@ func TestCAsThatDoNotMove(t *testing.T) {
 func TestCompareFindsARevivedCertificate(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	old.recall(old.publishLot(old.addLineKey(ledger.OwnerQuota), nil, "ACME-A", 1))
-	m := newMover(old, there)
-	testkit.Check(t, moving.Devices(t.Context(), m.Config)) // without Statuses
-	err := moving.Compare(t.Context(), m.Config)
+	m := newNewcomer(old, there)
+	testkit.Check(t, uniting.Devices(t.Context(), m.Config)) // without Statuses
+	err := uniting.Compare(t.Context(), m.Config)
 	if err == nil || !strings.Contains(err.Error(), "is revoked on the old ledger but good on the new one") {
 		t.Errorf("Compare returned %v", err)
 	}

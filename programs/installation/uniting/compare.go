@@ -1,4 +1,4 @@
-package moving
+package uniting
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 // only the old ledger admits, and each suspended one that is missing. It runs last, so it covers operator certificates
 // too.
 //
-// Compare looks for faults of the move, and not of the new ledger's nodes: it reads their records unverified. It needs
+// Compare looks for faults of uniting, and not of the new ledger's nodes: it reads their records unverified. It needs
 // eight bytes of memory for each certificate.
 func Compare(ctx context.Context, cfg Config) error {
 	reg, err := readRegistry(ctx, cfg.New, cfg.To)
@@ -45,7 +45,7 @@ func Compare(ctx context.Context, cfg Config) error {
 		case err != nil:
 			return err
 		case after == ledger.NoStatus:
-			// The owner may have revoked it during the move, before it arrived.
+			// The owner may have revoked it during uniting, before it arrived.
 			a, err := record.ReadAdvance(record.GetterOf(ctx, cfg.New), cfg.To, ledger.ScopeCertificate, id)
 			if err != nil || a.Status != nil && a.Status.Status == ledger.Revoked {
 				return err

@@ -1,4 +1,4 @@
-package moving
+package uniting
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A move is one run of Devices.
-type move struct {
+// A copier is one run of Devices.
+type copier struct {
 	Config
 	old, there *registry          // there is the new ledger's, as the run found it
 	granted    []client.Namespace // the new ledger's
@@ -34,7 +34,7 @@ type move struct {
 // Devices also publishes the certificates that are revoked or suspended, so that the new ledger answers for them.
 // [Statuses] has made sure that they start with that status.
 func Devices(ctx context.Context, cfg Config) error {
-	m := &move{Config: cfg, caCertificates: map[ledger.Hash][]byte{}, refused: map[ledger.Hash]bool{}}
+	m := &copier{Config: cfg, caCertificates: map[ledger.Hash][]byte{}, refused: map[ledger.Hash]bool{}}
 	head, err := cfg.Old.Head(ctx)
 	if m.size = head.Size; err != nil {
 		return err
@@ -66,14 +66,14 @@ func Devices(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-func (m *move) left(what, why string) {
+func (m *copier) left(what, why string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.Left(what, why)
 }
 
 // register sends a registration, and reports whether the new ledger has accepted it. what names it for Config.Left.
-func (m *move) register(ctx context.Context, what string, op ledger.Op, arguments any) (bool, error) {
+func (m *copier) register(ctx context.Context, what string, op ledger.Op, arguments any) (bool, error) {
 	codes, err := m.operate(ctx, [][]byte{ledger.EncodeBody(op, arguments)}, ledger.EachAlone, m.Admins...)
 	if err != nil {
 		return false, fmt.Errorf("%s: %w", what, err)
@@ -87,7 +87,7 @@ func (m *move) register(ctx context.Context, what string, op ledger.Op, argument
 }
 
 // namespaces returns the new ledger's ids for namespaces of the old one. It leaves out those that were not granted.
-func (m *move) namespaces(ids []ledger.OrgID) (translated []ledger.OrgID) {
+func (m *copier) namespaces(ids []ledger.OrgID) (translated []ledger.OrgID) {
 	for _, id := range ids {
 		for _, n := range m.granted {
 			old := m.old.namespaces[id]
@@ -99,7 +99,7 @@ func (m *move) namespaces(ids []ledger.OrgID) (translated []ledger.OrgID) {
 	return translated
 }
 
-func (m *move) registerCAs(ctx context.Context) error {
+func (m *copier) registerCAs(ctx context.Context) error {
 	for id, ca := range m.old.cas {
 		_, args, err := readOperation(ctx, m.Old, ca.LogIndex)
 		op, ok := args.(*ledger.CA)
@@ -109,7 +109,7 @@ func (m *move) registerCAs(ctx context.Context) error {
 		m.caCertificates[id] = op.Certificate
 		// The service has registered its own CAs. Every other one is sent in each run, whatever the node reports.
 		key := m.key(ca.Key)
-		if !m.old.caMoves(ca, m.Now()) || key == nil && m.there.cas[id] != nil {
+		if !m.old.caIsCopied(ca, m.Now()) || key == nil && m.there.cas[id] != nil {
 			continue
 		}
 		if key == nil {
@@ -134,7 +134,7 @@ type lineKey struct {
 
 // registerSuccessor registers the successor of a line key with the given terms. It returns nil if the new ledger
 // refuses them.
-func (m *move) registerSuccessor(ctx context.Context, old ledger.Hash, terms ledger.LineKey) (*lineKey, error) {
+func (m *copier) registerSuccessor(ctx context.Context, old ledger.Hash, terms ledger.LineKey) (*lineKey, error) {
 	key, spki, err := m.Successor(old)
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (cfg *Config) foreignDevice(ctx context.Context, index uint64) (*ledger.For
 	return device, nil
 }
 
-// A foreign is a foreign device that moves.
+// A foreign is a foreign device to copy.
 type foreign struct {
 	*ledger.Foreign
 	status ledger.Status
@@ -176,8 +176,8 @@ type foreign struct {
 //
 // The admins suspend a device in the transaction that publishes it. A suspension in advance would keep it from being
 // published, and so from being resumed.
-func (m *move) publishForeign(ctx context.Context) error {
-	// The old registry counts too, so that a node cannot make the move skip the suspended devices by hiding the key.
+func (m *copier) publishForeign(ctx context.Context) error {
+	// The old registry counts too, so that a node cannot make uniting skip the suspended devices by hiding the key.
 	service := max(m.old.serviceKey(m.Keys), m.there.serviceKey(m.Keys))
 	if service < 0 {
 		return nil
@@ -219,7 +219,7 @@ func (m *move) publishForeign(ctx context.Context) error {
 }
 
 // lookUp repeats a lookup while the nodes are busy.
-func (m *move) lookUp(ctx context.Context, ask func() ([]*client.Device, error)) (found []*client.Device, err error) {
+func (m *copier) lookUp(ctx context.Context, ask func() ([]*client.Device, error)) (found []*client.Device, err error) {
 	err = m.New.Retry(ctx, func() error {
 		found, err = ask()
 		return err
@@ -239,7 +239,7 @@ func statusChange(s ledger.AdvanceStatus) []byte {
 }
 
 // apply sends changes in one transaction.
-func (m *move) apply(ctx context.Context, changes []change, signers ...ledger.Signer) error {
+func (m *copier) apply(ctx context.Context, changes []change, signers ...ledger.Signer) error {
 	bodies := make([][]byte, len(changes))
 	for i, c := range changes {
 		bodies[i] = c.body

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-// copyTo runs the first half of a move, and returns what it has reported as left behind.
+// copyTo runs the first half of uniting, and returns what it has reported as left behind.
 func (o *operator) copyTo(there registry.Ledger) (left string, _ error) {
 	report := func(what, _ string) { left += what + "\n" }
 	err := errors.Join(CopyApps(o.t.Context(), o.cfg.DB, o.cfg.Ledger, there),
@@ -45,7 +45,7 @@ func (o *operator) crashesAt(statement string, step func() error) {
 	testkit.Must(o.cfg.DB.Exec(`DROP TRIGGER crash`))
 }
 
-func TestPeopleSignInAfterAMove(t *testing.T) {
+func TestPeopleSignInAfterUniting(t *testing.T) {
 	t.Parallel()
 	o := newWorld(t).operator("op-one")
 	shop, alice := o.listener(), o.enrol(aliceNumber, "Alice")
@@ -65,7 +65,7 @@ func TestPeopleSignInAfterAMove(t *testing.T) {
 	})))
 	o.crashesAt("INSERT ON person_moves", func() error { return errOf(o.copyTo(there)) })
 	if left := testkit.Must(o.copyTo(there)); left != "the id of the person "+erin+"\n" {
-		t.Fatalf("the move has left %q", left)
+		t.Fatalf("uniting has left %q", left)
 	}
 	for _, statement := range []string{"INSERT ON oidc_logouts", "UPDATE ON app_proofs", "UPDATE ON persons",
 		"INSERT ON person_records", "UPDATE OF secret ON oidc_subjects"} {
@@ -86,7 +86,7 @@ func TestPeopleSignInAfterAMove(t *testing.T) {
 	}
 }
 
-func TestMoveRevivesNoApp(t *testing.T) {
+func TestUnitingRevivesNoApp(t *testing.T) {
 	t.Parallel()
 	o, ctx := newWorld(t).operator("op-one"), t.Context()
 	leaked, removed := o.register(Registration{}), o.register(Registration{})
@@ -102,7 +102,7 @@ func TestMoveRevivesNoApp(t *testing.T) {
 	}
 }
 
-func TestRivalCannotTakeAnAppsIDBeforeAMove(t *testing.T) {
+func TestRivalCannotTakeAnAppsIDBeforeUniting(t *testing.T) {
 	t.Parallel()
 	w, web := newStrictWorld(t)
 	ctx, one := t.Context(), w.operator("op-one")
@@ -114,7 +114,7 @@ func TestRivalCannotTakeAnAppsIDBeforeAMove(t *testing.T) {
 	listed := *testkit.Must(apps.Lookup(one.cfg.Ledger, bank.ID))
 	expect(t, apps.Register(ctx, rival.cfg.Ledger, listed), reason.ContractRefused+3)
 	if left := testkit.Must(one.copyTo(there)); left != "" {
-		t.Fatalf("the move has left %q", left)
+		t.Fatalf("uniting has left %q", left)
 	}
 	testkit.Check(t, one.switchDatabase())
 	one.restartOn(there)

@@ -25,11 +25,11 @@ import (
 const ArchiveName = "audit-anchors.jsonl"
 
 // archiveChain names a chain without records, whose head has the SHA-256 of the file ArchiveName. A backup from before
-// the move lacks that chain, so it counts as restored.
+// uniting lacks that chain, so it counts as restored.
 const archiveChain = "archive"
 
-// archive returns the hash of the earlier anchors, if a is the first anchor after a move.
-func (a Anchor) archive() (hash Hash, moved bool) {
+// archive returns the hash of the earlier anchors, if a is the first anchor after uniting.
+func (a Anchor) archive() (hash Hash, united bool) {
 	for _, h := range a.Heads {
 		if h.Chain == archiveChain && a.Previous == 0 {
 			return h.Hash, true
@@ -86,7 +86,7 @@ func (t *Trail) Continue(ctx context.Context, dir string, cfg KeeperConfig) erro
 		if tx.Change(`INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)
 			ON CONFLICT DO NOTHING`, head.Chain, head.Size, head.Hash[:], head.Time, t.mac(head)) {
 			tx.Change(`UPDATE audit_chains SET anchored = size - 1 WHERE anchored >= size`)
-			t.Record(tx, Event{Action: "ledger.move", Detail: "archive=" + hash.String()})
+			t.Record(tx, Event{Action: "ledger.unite", Detail: "archive=" + hash.String()})
 		}
 		return nil
 	})
@@ -101,7 +101,7 @@ func (t *Trail) Continue(ctx context.Context, dir string, cfg KeeperConfig) erro
 	return cmp.Or(k.Anchor(ctx), k.Err())
 }
 
-// Archived is a Ledger whose history goes on with the anchors from before a move.
+// Archived is a Ledger whose history goes on with the anchors from before uniting.
 type Archived struct {
 	Ledger
 	Dir string // has the file ArchiveName
@@ -124,7 +124,7 @@ func (l Archived) History(ctx context.Context) iter.Seq2[Anchor, error] {
 		defer file.Close()
 		if want, _ := oldest.archive(); hash != want {
 			yield(Anchor{}, reason.New(reason.TrailBroken,
-				"the trail's first anchor does not name %s; ask the operator for the file from the move", file.Name()))
+				"the trail's first anchor does not name %s; ask the operator for the file from uniting", file.Name()))
 			return
 		}
 		for lines := json.NewDecoder(file); lines.More(); {

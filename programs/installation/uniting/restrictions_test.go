@@ -1,4 +1,4 @@
-package moving_test
+package uniting_test
 
 import (
 	"bytes"
@@ -22,7 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -86,7 +86,7 @@ func denyDevices(r *http.Request) {
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 }
 
-func TestStatusesInAdvanceMove(t *testing.T) {
+func TestStatusesInAdvanceAreCopied(t *testing.T) {
 	old, factory := startSide(t, 100), newAuthority("factory")
 	old.register(factory)
 	device := func(serial string) *certificate { return certify(serial, newKey(), factory) }
@@ -94,7 +94,7 @@ func TestStatusesInAdvanceMove(t *testing.T) {
 	old.inAdvance(ledger.Revoke, ledger.ScopeCertificate, revoked)
 	old.inAdvance(ledger.Revoke, ledger.ScopeKey, stolen)
 	old.inAdvance(ledger.Suspend, ledger.ScopeCertificate, held)
-	if n := testkit.Must(moving.Survey(t.Context(), old.Client, old.org, time.Now())).Publications; n != 3 {
+	if n := testkit.Must(uniting.Survey(t.Context(), old.Client, old.org, time.Now())).Publications; n != 3 {
 		t.Errorf("Survey asks for a quota of %d", n)
 	}
 	lifted := map[ledger.Scope]*certificate{
@@ -107,7 +107,7 @@ func TestStatusesInAdvanceMove(t *testing.T) {
 	}
 
 	there := startSide(t, 100)
-	testkit.Check(t, newMover(old, there, factory).run(t.Context()))
+	testkit.Check(t, newNewcomer(old, there, factory).run(t.Context()))
 	for _, c := range []*certificate{revoked, stolen, held} {
 		there.must(ledger.OpPublish, c.publication(), c.key)
 	}
@@ -116,7 +116,7 @@ func TestStatusesInAdvanceMove(t *testing.T) {
 	there.want(ledger.Good, lifted[ledger.ScopeCertificate], lifted[ledger.ScopeKey])
 }
 
-func TestRevokedActivationsMove(t *testing.T) {
+func TestRevokedActivationsAreCopied(t *testing.T) {
 	old, there, lost := startSide(t, 100), startSide(t, 100), newAuthority("lost")
 	old.register(lost)
 	line := old.addLineKey(ledger.OwnerQuota)
@@ -129,16 +129,16 @@ func TestRevokedActivationsMove(t *testing.T) {
 	id := lost.KeyID() // The CA ends, and its certificate stays good.
 	old.revokeInBulk(ledger.ScopeCA, id[:], testkit.Must(old.Client.Head(t.Context())).Size)
 
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	m.New = there.through(liar(denyDevices))
 	if err := m.run(t.Context()); err == nil || !strings.Contains(err.Error(), "denies that the device is published") {
-		t.Fatalf("with a node that denies the devices, the move returned %v", err)
+		t.Fatalf("with a node that denies the devices, uniting returned %v", err)
 	}
 	m.New = there.Client
 	for range 2 {
 		testkit.Check(t, m.run(t.Context()))
 		if !m.listed("revoked activation that goes with the certificate of ACME-B-0") || m.listed("ACME-A") {
-			t.Errorf("the move has listed %q", m.left)
+			t.Errorf("uniting has listed %q", m.left)
 		}
 	}
 	there.wantBanned(good)
@@ -147,15 +147,15 @@ func TestRevokedActivationsMove(t *testing.T) {
 	there.wantBanned(suspended)
 }
 
-func TestHiddenServiceKeyFailsTheMove(t *testing.T) {
+func TestHiddenServiceKeyFailsUniting(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	old.must(ledger.OpForeign, ledger.Foreign{
 		Operator: old.org, Vendor: "foreign-x", Serial: "X-1", Profile: 1, SPKI: newKey().spki,
 	}, old.service)
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	m.Keys = []ledger.Signer{old.service} // The new ledger does not list this key.
 	if err := m.run(t.Context()); err == nil {
-		t.Errorf("the move has skipped the foreign devices, and listed %q", m.left)
+		t.Errorf("uniting has skipped the foreign devices, and listed %q", m.left)
 	}
 }
 
@@ -163,10 +163,10 @@ func TestRevokingASuccessorReachesItsLots(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	line := old.addLineKeyUntil(ledger.OwnerQuota, ledger.MillisOf(time.Now().AddDate(0, 0, 7)))
 	l := old.publishLot(line, nil, "ACME-A", 2)
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	testkit.Check(t, m.run(t.Context()))
 	if len(m.left) > 0 {
-		t.Errorf("the move has listed %q", m.left)
+		t.Errorf("uniting has listed %q", m.left)
 	}
 	id := m.successors[line.KeyID()].KeyID()
 	there.revokeInBulk(ledger.ScopeLineKey, id[:], 0)
@@ -188,10 +188,10 @@ func (denouncer) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestNodeCannotInventARecall(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), nil, "ACME-A", 2)
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	m.New = there.through(denouncer{})
 	if err := m.run(t.Context()); err == nil || !strings.Contains(err.Error(), "shows no revocation") {
-		t.Fatalf("with a node that invents a recall, the move returned %v", err)
+		t.Fatalf("with a node that invents a recall, uniting returned %v", err)
 	}
 	m.New = there.Client
 	testkit.Check(t, m.run(t.Context()))
@@ -235,27 +235,27 @@ func TestRecallListsUnpublishedSelfIssued(t *testing.T) {
 	}
 }
 
-func TestSuccessorExpiresDuringTheMove(t *testing.T) {
+func TestSuccessorExpiresDuringUniting(t *testing.T) {
 	for _, want := range []ledger.Status{ledger.Good, ledger.Revoked} {
 		t.Run(want.String(), func(t *testing.T) { moveAcrossExpiry(t, want) })
 	}
 }
 
-// moveAcrossExpiry interrupts a move in the middle of a lot. If want is Revoked, the owner then recalls the lot.
+// moveAcrossExpiry interrupts uniting in the middle of a lot. If want is Revoked, the owner then recalls the lot.
 func moveAcrossExpiry(t *testing.T, want ledger.Status) {
 	old, there := startSide(t, 100), startSide(t, 1)
 	expires := time.Now().Add(5 * time.Minute)
 	l := old.publishLot(old.addLineKeyUntil(ledger.OwnerQuota, ledger.MillisOf(expires)), nil, "ACME-A", 2)
-	m := newMover(old, there)
+	m := newNewcomer(old, there)
 	if code, _ := reason.CodeOf(m.run(t.Context())); code != reason.QuotaDay {
-		t.Fatalf("a move beyond the quota got %s", code)
+		t.Fatalf("uniting beyond the quota got %s", code)
 	}
 	if there.raiseQuota(); want == ledger.Revoked {
 		there.recall(l)
 	}
 	m.Now = func() time.Time { return expires }
 	if code, _ := reason.CodeOf(m.run(t.Context())); code != reason.LineKeyNotActive {
-		t.Fatalf("after the successor's expiry, the move got %s", code)
+		t.Fatalf("after the successor's expiry, uniting got %s", code)
 	}
 	// The owner does what the error says.
 	if want == ledger.Revoked {
@@ -266,16 +266,16 @@ func moveAcrossExpiry(t *testing.T, want ledger.Status) {
 	testkit.Check(t, m.run(t.Context()))
 	there.want(want, l.certificates...)
 	if !m.listed("recall " + l.ID().String() + ".batch instead") {
-		t.Errorf("the move has listed %q", m.left)
+		t.Errorf("uniting has listed %q", m.left)
 	}
 }
 
-func TestCompareAcceptsARevocationDuringTheMove(t *testing.T) {
+func TestCompareAcceptsARevocationDuringUniting(t *testing.T) {
 	old, there := startSide(t, 100), startSide(t, 100)
 	l := old.publishLot(old.addLineKey(ledger.OwnerQuota), nil, "ACME-A", 2)
 	there.inAdvance(ledger.Revoke, ledger.ScopeCertificate, l.certificates[0])
-	m := newMover(old, there)
-	testkit.Check(t, moving.Compare(t.Context(), m.Config))
+	m := newNewcomer(old, there)
+	testkit.Check(t, uniting.Compare(t.Context(), m.Config))
 	if m.listed("ACME-A-0") || !m.listed("ACME-A-1") {
 		t.Errorf("Compare has listed %q", m.left)
 	}

@@ -58,12 +58,12 @@ func (w *world) switchTo(l registry.Ledger) {
 		Now: func() time.Time { return w.now }}))
 }
 
-func TestMoveKeepsRecords(t *testing.T) {
+func TestUnitingKeepsRecords(t *testing.T) {
 	t.Parallel()
-	testMoveKeepsRecords(t, newWorld(t))
+	testUnitingKeepsRecords(t, newWorld(t))
 }
 
-func testMoveKeepsRecords(t *testing.T, w *world) {
+func testUnitingKeepsRecords(t *testing.T, w *world) {
 	ctx, endorsed, waiting, stolen := t.Context(), newCard(), newCard(), newCard()
 	testkit.Check(t, errors.Join(w.addKey(endorsed, w.card), w.addKey(waiting, nil), w.addKey(stolen, w.card),
 		errOf(w.RemoveKey(ctx, w.alice, keyOf(stolen).ID())), w.pseudonym(login.ConsentContract, newCard())))
@@ -128,7 +128,7 @@ func testMoveKeepsRecords(t *testing.T, w *world) {
 	}
 }
 
-func TestMoveLosesAnswers(t *testing.T) {
+func TestUnitingLosesAnswers(t *testing.T) {
 	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	var list []person.Enrolment
@@ -171,7 +171,7 @@ func TestMoveLosesAnswers(t *testing.T) {
 	testkit.Must(w.login(w.card))
 }
 
-func TestRivalTakesTheIDsOfAMove(t *testing.T) {
+func TestRivalTakesTheIDsOfUniting(t *testing.T) {
 	t.Parallel()
 	w, ctx, united := newWorld(t), t.Context(), registrytest.New(t)
 	there, rival, copied := united.Operator("op-one"), united.Operator("op-two"), 0
@@ -188,7 +188,7 @@ func TestRivalTakesTheIDsOfAMove(t *testing.T) {
 		}
 	}
 	w.ledger.SetDown(true)
-	expect(t, "suspending during the move", w.Suspend(ctx, old), reason.WithdrawalPending)
+	expect(t, "suspending during uniting", w.Suspend(ctx, old), reason.WithdrawalPending)
 	w.switchTo(there)
 	testkit.Check(t, w.Maintain(ctx))
 	if entry := testkit.Must(w.Entry(w.alice)); w.alice == movedDID(old) || entry.Status != login.Suspended {

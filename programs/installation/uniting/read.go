@@ -1,4 +1,4 @@
-package moving
+package uniting
 
 import (
 	"cmp"
@@ -193,20 +193,20 @@ func (reg *registry) serviceKey(signers []ledger.Signer) int {
 	})
 }
 
-// caMoves reports whether a CA can be registered again, and could then endorse a certificate. The CA may be nil.
-func (reg *registry) caMoves(ca *record.CA, now time.Time) bool {
+// caIsCopied reports whether a CA can be registered again, and could then endorse a certificate. The CA may be nil.
+func (reg *registry) caIsCopied(ca *record.CA, now time.Time) bool {
 	return ca != nil && ca.NotAfter >= now.Unix() && !ca.Retired() &&
 		reg.keys[ca.Key] != nil && !reg.keys[ca.Key].Countersigned(&reg.org)
 }
 
-// endedCAs returns the ids of the CA keys of which no certificate moves. Their certificates stay behind.
+// endedCAs returns the ids of the CA keys of which no certificate is copied. Their certificates stay behind.
 func (reg *registry) endedCAs(now time.Time) map[ledger.Hash]bool {
 	ended := map[ledger.Hash]bool{}
 	for id, k := range reg.keys {
 		ended[id] = k.Role == record.KeyRoleCA
 	}
 	for _, ca := range reg.cas {
-		if reg.caMoves(ca, now) {
+		if reg.caIsCopied(ca, now) {
 			ended[ca.Key] = false
 		}
 	}

@@ -30,10 +30,10 @@ func (w *world) move() string {
 		return w.start().Continue(ctx, dir, audittrail.KeeperConfig{Ledger: l, Name: "main", Retention: 40 * day})
 	}
 	if w.down = true; attempt(w) == nil {
-		w.t.Fatal("the move needs no ledger")
+		w.t.Fatal("uniting needs no ledger")
 	}
 	if w.down = false; attempt(lossy{w}) == nil {
-		w.t.Fatal("the move ignores a failure")
+		w.t.Fatal("uniting ignores a failure")
 	}
 	testkit.Check(w.t, errors.Join(attempt(w), attempt(w)))
 	return dir
@@ -45,7 +45,7 @@ func (w *world) verifyWith(archive string, export []byte) (*audittrail.Report, e
 	return audittrail.Verify(w.t.Context(), audittrail.Archived{Ledger: w, Dir: archive}, h, records)
 }
 
-func testMove(t *testing.T, w *world) {
+func testUniting(t *testing.T, w *world) {
 	a := w.start()
 	a.write(2)
 	a.anchor()
@@ -90,7 +90,7 @@ func testMove(t *testing.T, w *world) {
 }
 
 // The backup has every record and anchor of the old ledger, and the new ledger has fewer anchors than the old one.
-func testBackupFromBeforeAMove(t *testing.T, w *world) {
+func testBackupFromBeforeUniting(t *testing.T, w *world) {
 	a := w.start()
 	for range 5 {
 		a.write(1)
@@ -104,7 +104,7 @@ func testBackupFromBeforeAMove(t *testing.T, w *world) {
 	wantCode(t, "a start", a.Err(), reason.DatabaseRestored)
 }
 
-func testMoveAfterManyAnchors(t *testing.T, w *world) {
+func testUnitingAfterManyAnchors(t *testing.T, w *world) {
 	a := w.start()
 	a.write(1)
 	a.anchor()

@@ -1,4 +1,4 @@
-package moving_test
+package uniting_test
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -210,7 +210,7 @@ func (s *side) revokeInBulk(scope ledger.Scope, target []byte, from uint64) ledg
 // A verdict is what package verify concludes about a certificate from a ledger's proofs.
 type verdict struct{ now, first ledger.Status }
 
-// verdicts is the tests' oracle. It shares no code with the move.
+// verdicts is the tests' oracle. It shares no code with uniting.
 func (s *side) verdicts(certificates []*certificate) []verdict {
 	var ders [][]byte
 	for _, c := range certificates {
@@ -232,19 +232,19 @@ func (s *side) device(c *certificate) *client.Device {
 	return testkit.Must(s.Client.DevicesOf(s.t.Context(), [][]byte{c.der}))[0]
 }
 
-// A mover has the configuration of a move, and collects what the move reports.
-type mover struct {
-	moving.Config
+// A newcomer has the configuration of uniting, and collects what uniting reports.
+type newcomer struct {
+	uniting.Config
 	successors map[ledger.Hash]*key
 	left       []string
 	done       int
 }
 
-func newMover(from, to *side, cas ...*authority) *mover {
-	m := &mover{successors: map[ledger.Hash]*key{}}
-	m.Config = moving.Config{
+func newNewcomer(from, to *side, cas ...*authority) *newcomer {
+	m := &newcomer{successors: map[ledger.Hash]*key{}}
+	m.Config = uniting.Config{
 		Old: from.Members[0].Node, New: to.Client, From: from.org, To: to.org, Admins: to.admins,
-		Keys: []ledger.Signer{to.service}, Dir: filepath.Join(from.t.TempDir(), "moved"), Now: time.Now,
+		Keys: []ledger.Signer{to.service}, Dir: filepath.Join(from.t.TempDir(), "receipts"), Now: time.Now,
 		Left:     func(what, why string) { m.left = append(m.left, what+": "+why) },
 		Progress: func(done, _ int) { m.done = done },
 		Successor: func(old ledger.Hash) (ledger.Signer, []byte, error) {
@@ -261,9 +261,10 @@ func newMover(from, to *side, cas ...*authority) *mover {
 }
 
 // run runs the three steps.
-func (m *mover) run(ctx context.Context) error {
+func (m *newcomer) run(ctx context.Context) error {
 	m.left = nil
-	for _, step := range []func(context.Context, moving.Config) error{moving.Statuses, moving.Devices, moving.Compare} {
+	steps := []func(context.Context, uniting.Config) error{uniting.Statuses, uniting.Devices, uniting.Compare}
+	for _, step := range steps {
 		if err := step(ctx, m.Config); err != nil {
 			return err
 		}
@@ -271,4 +272,6 @@ func (m *mover) run(ctx context.Context) error {
 	return nil
 }
 
-func (m *mover) listed(text string) bool { return strings.Contains(strings.Join(m.left, "\n"), text) }
+func (m *newcomer) listed(text string) bool {
+	return strings.Contains(strings.Join(m.left, "\n"), text)
+}

@@ -1,6 +1,6 @@
 package oidc
 
-// This file moves an operator's apps and pairwise secrets to another ledger. It needs no Provider, because an operator
+// This file copies an operator's apps and pairwise secrets to another ledger. It needs no Provider, because an operator
 // that has switched login off still has both.
 
 import (

@@ -1,4 +1,4 @@
-package moving_test
+package uniting_test
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/installation/moving"
+	"github.com/quorate-pki/quorate/programs/installation/uniting"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -187,7 +187,7 @@ func (c *crasher) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// An audit compares the new ledger with what the old one said when the move began.
+// An audit compares the new ledger with what the old one said when uniting began.
 type audit struct {
 	*history
 	there  *side
@@ -264,10 +264,10 @@ func (a *audit) issue() {
 	}
 }
 
-// checkKept checks that every status is the same on both ledgers. The move may leave behind only what the rules force
+// checkKept checks that every status is the same on both ledgers. Uniting may leave behind only what the rules force
 // it to, and must list that: a key takes no certificate, and a device no activation, while one is suspended. Nor
 // does a device that is not good get an operator certificate.
-func (a *audit) checkKept(m *mover) {
+func (a *audit) checkKept(m *newcomer) {
 	for i, v := range a.there.verdicts(a.all) {
 		c, was := a.all[i], a.before[i].now
 		identity := i < len(a.identities)
@@ -317,7 +317,7 @@ func (a *audit) mayActivate(d *client.Device) bool {
 	return v[0].Code.OK() || v[0].Code == reason.KeySuspended && d.Activation == ledger.Revoked
 }
 
-// TestRandomHistory moves a random history. The move crashes again and again, and is attacked after every crash and
+// TestRandomHistory moves a random history. Uniting crashes again and again, and is attacked after every crash and
 // between its steps. The new ledger has exactly the quota that Survey asks for, plus what the attacks use.
 func TestRandomHistory(t *testing.T) {
 	seeds := uint64(1)
@@ -331,10 +331,10 @@ func TestRandomHistory(t *testing.T) {
 
 func moveRandomHistory(t *testing.T, seed uint64) {
 	h := newHistory(t, seed)
-	inventory := testkit.Must(moving.Survey(t.Context(), h.Client, h.org, time.Now()))
+	inventory := testkit.Must(uniting.Survey(t.Context(), h.Client, h.org, time.Now()))
 	a := newAudit(h, nil)
 	a.there = startSide(t, inventory.Publications+uint64(len(a.spares)))
-	m, crash := newMover(h.side, a.there, h.factory, h.service), new(crasher)
+	m, crash := newNewcomer(h.side, a.there, h.factory, h.service), new(crasher)
 	m.New = testkit.Must(client.New(client.Config{
 		Nodes:  a.there.Nodes,
 		Policy: testkit.Must(input.ReadPolicy(a.there.Policy)),
@@ -344,10 +344,10 @@ func moveRandomHistory(t *testing.T, seed uint64) {
 		ctx, cancel := context.WithCancel(t.Context())
 		crash.cancel = cancel
 		crash.requests.Store(int64(patience/2 + h.random.IntN(patience)))
-		err := moving.Statuses(ctx, m.Config)
+		err := uniting.Statuses(ctx, m.Config)
 		if err == nil {
 			a.attack()
-			err = moving.Devices(ctx, m.Config)
+			err = uniting.Devices(ctx, m.Config)
 		}
 		crashed := ctx.Err() != nil
 		cancel()

@@ -1,6 +1,6 @@
 package person
 
-// This file moves an operator's subscribers to another ledger. A DID names its consortium, and a commitment covers its
+// This file copies an operator's subscribers to another ledger. A DID names its consortium, and a commitment covers its
 // DID, so every record is sealed again. CopyTo publishes the new commitments, and prepares the new records in the table
 // person_moves. Switch then puts them in place.
 
@@ -20,18 +20,18 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-// movePage is how many persons move together. Two calls for each of them fit into one transaction, so a suspended
+// unitingPage is how many persons are copied at once. Two calls for each fit into one transaction, so a suspended
 // person is not active on the new ledger for even one block.
-const movePage = contract.MaxBlockWork / registry.DefaultWork / 2
+const unitingPage = contract.MaxBlockWork / registry.DefaultWork / 2
 
-// The slots from which a move derives its secrets; see deriver.
+// The slots from which uniting derives its secrets; see deriver.
 const (
-	slotMovedID   = 253
-	slotMovedSalt = 254
+	slotUnitedID   = 253
+	slotUnitedSalt = 254
 )
 
-// A move is a row of person_moves.
-type move struct {
+// A personCopy is a row of person_moves.
+type personCopy struct {
 	did        string // on the old ledger
 	nonce      string // empty if the person keeps their id
 	commitment []byte
@@ -42,7 +42,7 @@ type move struct {
 
 // id returns the person's id on the new ledger. It always depends on the old DID. Somebody who can write to the
 // database therefore cannot make Switch give one person's pairwise secret to another.
-func (m *move) id() string {
+func (m *personCopy) id() string {
 	if m.nonce == "" {
 		return idOf(m.did)
 	}
@@ -51,12 +51,14 @@ func (m *move) id() string {
 }
 
 // newDID returns the person's DID in another consortium.
-func (m *move) newDID(consortium string) string { return (&Config{Consortium: consortium}).did(m.id()) }
+func (m *personCopy) newDID(consortium string) string {
+	return (&Config{Consortium: consortium}).did(m.id())
+}
 
-// reseal computes the person's record on the new ledger. The result follows from the old record, so a repeated move
+// reseal computes the person's record on the new ledger. The result follows from the old record, so a repeated run
 // recognises its own commitment, and need not trust the database for that.
-func (m *move) reseal(consortium string) (err error) {
-	b := body{Salt: deriver(m.old.salt)(slotMovedSalt, []byte(m.nonce)), Record: m.old.Record}
+func (m *personCopy) reseal(consortium string) (err error) {
+	b := body{Salt: deriver(m.old.salt)(slotUnitedSalt, []byte(m.nonce)), Record: m.old.Record}
 	b.Version, b.Porting, b.Keys = 1, nil, slices.Clone(b.Keys)
 	for i := range b.Keys {
 		b.Keys[i].Endorsements = nil // They name the old DID.
@@ -66,16 +68,16 @@ func (m *move) reseal(consortium string) (err error) {
 }
 
 // CopyTo enrols the subscribers on another ledger, with their status. Nothing may change on the service's own ledger
-// any more. CopyTo calls left for whatever does not move as it is. It can be repeated, and it leaves the service as it
-// was until [Switch] runs.
+// any more. CopyTo calls left for whatever does not arrive as it is. It can be repeated, and it leaves the service as
+// it was until [Switch] runs.
 func (s *Service) CopyTo(ctx context.Context, l registry.Ledger, consortium string, left func(what, why string)) error {
 	to := &recordReader{cfg: &Config{Ledger: l, Consortium: consortium}}
 	for after := ""; ; {
-		// A repeated call skips those who have moved unchanged, and reports the others again.
-		page, err := store.Collect(ctx, s.cfg.DB, func(m *move) []any { return []any{&m.did} },
+		// A repeated call skips those who have arrived unchanged, and reports the others again.
+		page, err := store.Collect(ctx, s.cfg.DB, func(m *personCopy) []any { return []any{&m.did} },
 			`SELECT did FROM persons p WHERE did > $1 AND NOT EXISTS
 			(SELECT 1 FROM person_moves m WHERE m.did = p.did AND nonce = '' AND body IS NOT NULL)
-			ORDER BY did LIMIT $2`, after, movePage)
+			ORDER BY did LIMIT $2`, after, unitingPage)
 		if err != nil || len(page) == 0 {
 			return cmp.Or(err, s.reportPseudonyms(ctx, left))
 		}
@@ -96,24 +98,24 @@ func (s *Service) reportPseudonyms(ctx context.Context, left func(what, why stri
 	return err
 }
 
-// copyPage publishes and stores at most movePage moves.
+// copyPage publishes and stores at most unitingPage persons.
 func (s *Service) copyPage(
-	ctx context.Context, to *recordReader, page []move, left func(what, why string),
+	ctx context.Context, to *recordReader, page []personCopy, left func(what, why string),
 ) (err error) {
-	var waiting []*move
+	var waiting []*personCopy
 	for i := range page {
 		m := &page[i]
 		switch m.old, err = s.records.read(ctx, m.did); {
 		case err == nil:
 			waiting = append(waiting, m)
 		case is(err, reason.UnknownPerson), is(err, reason.RecordMismatch):
-			left("the person "+m.did, "the old ledger does not confirm their record, so they cannot sign in; the move deletes their data, and you can enrol them again")
+			left("the person "+m.did, "the old ledger does not confirm their record, so they cannot sign in; uniting deletes their data, and you can enrol them again")
 		default:
 			return fmt.Errorf("reading %s: %w", m.did, err)
 		}
 	}
 	for len(waiting) > 0 {
-		if waiting, err = publishMoves(ctx, to, waiting); err != nil {
+		if waiting, err = publishCopies(ctx, to, waiting); err != nil {
 			return err
 		}
 	}
@@ -125,13 +127,13 @@ func (s *Service) copyPage(
 	}
 	_, err = store.ExecEach(ctx, s.cfg.DB, `INSERT INTO person_moves (did, nonce, commitment, body)
 		VALUES ($1, $2, $3, $4) ON CONFLICT (did) DO UPDATE SET nonce = $2, commitment = $3, body = $4`,
-		page, func(m move) []any { return []any{m.did, m.nonce, m.commitment, store.Nullable(string(m.body))} })
+		page, func(m personCopy) []any { return []any{m.did, m.nonce, m.commitment, store.Nullable(string(m.body))} })
 	return store.Wrap("storing the new records", err)
 }
 
-// publishMoves enrols persons in one transaction. The old ledger shows their ids, so another operator may have taken
-// some. publishMoves gives those persons ids that nobody could foresee, and returns them for another attempt.
-func publishMoves(ctx context.Context, to *recordReader, list []*move) (again []*move, _ error) {
+// publishCopies enrols persons in one transaction. The old ledger shows their ids, so another operator may have taken
+// some. publishCopies gives those persons ids that nobody could foresee, and returns them for another attempt.
+func publishCopies(ctx context.Context, to *recordReader, list []*personCopy) (again []*personCopy, _ error) {
 	var calls []registry.Call
 	for _, m := range list {
 		if err := m.reseal(to.cfg.Consortium); err != nil {
@@ -157,7 +159,7 @@ func publishMoves(ctx context.Context, to *recordReader, list []*move) (again []
 			entry, enrolled = to.entry(m.newDID(to.cfg.Consortium))
 			if enrolled == nil &&
 				(entry.Operator != to.cfg.Ledger.Operator() || !bytes.Equal(entry.Commitment, m.commitment)) {
-				m.nonce = hex.EncodeToString(deriver(m.old.salt)(slotMovedID, []byte(m.nonce)))
+				m.nonce = hex.EncodeToString(deriver(m.old.salt)(slotUnitedID, []byte(m.nonce)))
 				again = append(again, m)
 				continue
 			}
@@ -176,7 +178,7 @@ func Switch(ctx context.Context, db *store.DB, consortium string, rename func(tx
 	for more := true; more; {
 		err := store.Transact(ctx, db, func(tx *store.Tx) error {
 			page, err := store.Collect(ctx, tx,
-				func(m *move) []any { return []any{&m.did, &m.nonce, &m.commitment, &m.body} },
+				func(m *personCopy) []any { return []any{&m.did, &m.nonce, &m.commitment, &m.body} },
 				`DELETE FROM person_moves WHERE did IN (SELECT did FROM person_moves ORDER BY did LIMIT $1)
 				RETURNING did, nonce, commitment, body`, MaxEnrolments)
 			for _, m := range page {
@@ -200,7 +202,7 @@ func Switch(ctx context.Context, db *store.DB, consortium string, rename func(tx
 }
 
 // apply changes a person's rows. The receipts of consents stay until erasure, as after any withdrawal.
-func (m *move) apply(tx *store.Tx, did string) {
+func (m *personCopy) apply(tx *store.Tx, did string) {
 	tx.Change(`DELETE FROM person_records WHERE did = $1`, m.did)
 	tx.Change(`DELETE FROM person_keys WHERE did = $1 AND contract IS NOT NULL`, m.did)
 	tx.Change(`UPDATE person_consents SET withdrawn = 1 WHERE did = $1`, m.did)

@@ -1,4 +1,4 @@
-package moving
+package uniting
 
 import (
 	"cmp"
