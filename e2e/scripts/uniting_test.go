@@ -4,6 +4,8 @@ package scripts
 
 import (
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -99,7 +101,13 @@ func TestUnitingHasNoDeadEnd(t *testing.T) {
 			if !test.inGate {
 				testtier.Soak(t)
 			}
-			runWithStepCA(t, "testdata/uniting-losses.sh", strings.Fields(test.settings)...)
+			env := strings.Fields(test.settings)
+			if slices.Contains(env, "LOSE=all-but-database") {
+				found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+				initdb := testtier.Peer(t, append(found, "initdb")[0])
+				env = append(env, "POSTGRES="+filepath.Dir(initdb))
+			}
+			runWithStepCA(t, "testdata/uniting-losses.sh", env...)
 		})
 	}
 }

@@ -43,6 +43,13 @@ VOTE="--signer corp/offline/governance.key --yes"
 corp init corp --dns corp.example --vendor --host localhost --port 8450 >init.out
 corp serve --config corp/quorate.json >corp.log 2>&1 &
 quorate init beta --dns beta.example --host localhost --vendor --operator --port 8440 >init.out
+if [ $LOSE = all-but-database ]; then
+	DATABASE=postgres://quorate@127.0.0.1/postgres
+	not_root() { unshare --map-user=1 --map-group=1 "$@"; }
+	not_root $POSTGRES/initdb --no-sync --no-locale --encoding=UTF8 --auth=trust --username=quorate database
+	not_root $POSTGRES/pg_ctl start -D database -l postgres.log -o "-k ''"
+	quorate serve move-database --config beta/quorate.json --database $DATABASE
+fi
 place
 disks >disks
 serve beta/quorate.json
@@ -109,7 +116,7 @@ room)
 		eventually is_member
 		# The two members cannot go on without beta's node, so they remove it first.
 		corp gov member remove --approve $VOTE beta >remove.out
-		corp gov approve --signer beta/offline/governance.key --yes $(grep -oiP 'proposal \K\d+' remove.out | tail -n 1)
+		corp gov approve --signer beta/offline/governance.key --yes $(grep -oP '^proposal +log index \K\d+' remove.out)
 		stop
 		CONFIRMED="--confirmed corp=$(fingerprint corp)"
 	fi
@@ -117,14 +124,12 @@ room)
 	rm -r home
 	mkdir beta
 	cp -a $(test $LOSE = line-key && echo safe || echo lost/offline/.) beta/offline
-	quorate restore before.zip --config beta/quorate.json --sole-member --yes
+	quorate restore before.zip --config beta/quorate.json --sole-member --yes ${DATABASE:+--database $DATABASE}
 	place
 	disks >disks
-	serve beta/quorate.json
-	stop
-	if [ $LOSE = all-but-database ]; then # as with PostgreSQL
-		rm beta/state/service.db*
-		cp lost/state/service.db* beta/state
+	if [ $LOSE != all-but-database ]; then
+		serve beta/quorate.json
+		stop
 	fi
 	if [ $LOSE = finished ]; then
 		fails 'apply without --host' apply

@@ -199,3 +199,8 @@ eventually verdict next.pem revoked corp
 quorate backup after.zip --config beta/quorate.json
 stop
 fails 'has united' quorate restore before.zip --config beta/quorate.json --signer beta/offline/governance.key --yes
+
+# An organisation that has published still needs the ledger after its end.
+echo '{"operations": [{"organisation-change": {"organisation": "beta", "state": "ended"}}]}' >end.json
+corp gov propose --signer corp/offline/governance.key --yes end.json
+fails 'also has beta, which would lose it' corp unite corp --node http://127.0.0.1:8440 --confirmed beta=$(printf %064d 0)

@@ -241,7 +241,9 @@ func withID(given []Key, file string, ids ...ledger.Hash) ([]Key, error) {
 
 // draftFromOrigin sets c.Application to the organisation as it is, with the default quotas on top of what uniting uses.
 func (c *creation) draftFromOrigin(keys []Key) error {
-	org, form, need := c.origin.org.Organisation, c.Organisation, c.origin.inventory.Publications
+	org := c.origin.org.Organisation
+	form := c.Organisation
+	need := c.origin.inventory.Publications
 	day, total := bootstrap.DefaultQuotas(&org)
 	org.QuotaDay, org.QuotaTotal = *cmp.Or(form.QuotaDay, new(day+need)), *cmp.Or(form.QuotaTotal, new(total+need))
 	if min(org.QuotaDay, org.QuotaTotal) < need {
@@ -312,8 +314,12 @@ func (o *origin) checkContracts(ctx context.Context, there *client.Client) error
 		return nil
 	}
 	for _, name := range []string{login.PersonsContract, apps.Contract} {
-		if deployed, err := record.ReadContract(record.GetterOf(ctx, there), name); deployed == nil {
-			return cmp.Or(err, error(reason.New(reason.CannotUnite, "the new ledger lacks the standard contract %s; ask a member to deploy it", name)))
+		deployed, err := record.ReadContract(record.GetterOf(ctx, there), name)
+		if err != nil {
+			return err
+		}
+		if deployed == nil {
+			return reason.New(reason.CannotUnite, "the new ledger lacks the standard contract %s; ask a member to deploy it", name)
 		}
 	}
 	return nil

@@ -150,7 +150,8 @@ func (u *uniter) prepare() error {
 		err = run(u.ctx, cfg, u.Log, work)
 	}
 	if err != nil {
-		return errors.Join(err, u.deleteNextFiles())
+		_ = u.deleteNextFiles() // This only frees their room, and the next run deletes them too.
+		return err
 	}
 	record.Begun = time.Now()
 	return record.Write(u.Dir)
