@@ -54,9 +54,9 @@ func testTrail(t *testing.T, open func(*testing.T) *store.DB) {
 		"a backup of a restored database": testMarkedBackup,
 		"a writer of the database":        testWriter,
 		"lost anchors":                    testLostAnchors,
-		"a move":                          testMove,
-		"a backup from before a move":     testBackupFromBeforeAMove,
-		"a move after many anchors":       testMoveAfterManyAnchors,
+		"uniting":                         testUniting,
+		"a backup from before uniting":    testBackupFromBeforeUniting,
+		"uniting after many anchors":      testUnitingAfterManyAnchors,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, newWorld(t, open(t))) })
 	}

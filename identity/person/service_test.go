@@ -98,7 +98,7 @@ func TestChangesToTheDatabaseAlone(t *testing.T) {
 	w, mallory := newWorld(t), newCard()
 	bob := w.enrol(bobPhone, newCard())
 	testkit.Must(w.db.Exec(`UPDATE persons SET phone = '+8613800000009' WHERE did = $1`, bob))
-	expect(t, "a moved number", errOf(w.ByPhone(t.Context(), "+8613800000009")), reason.RecordMismatch)
+	expect(t, "unitingd number", errOf(w.ByPhone(t.Context(), "+8613800000009")), reason.RecordMismatch)
 	expect(t, "suspending", w.Suspend(t.Context(), bob), ok)
 	testkit.Must(w.db.Exec(`UPDATE persons SET suspended = 0`))
 	if status := testkit.Must(w.Get(t.Context(), bob)).Status; status != login.Suspended {
@@ -288,7 +288,7 @@ func TestPostgreSQL(t *testing.T) {
 	t.Parallel()
 	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	defer db.Close()
-	for _, test := range []func(*testing.T, *world){testKeys, testConsents, testSuspendAndErase, testMoveKeepsRecords} {
+	for _, test := range []func(*testing.T, *world){testKeys, testConsents, testSuspendAndErase, testUnitingKeepsRecords} {
 		testkit.Must(db.Exec(`DELETE FROM persons`))
 		test(t, newWorldOn(t, db))
 	}

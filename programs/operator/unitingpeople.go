@@ -104,6 +104,7 @@ func continueTrail(ctx context.Context, cfg *Config, db *store.DB, vault *secret
 		Ledger: audittrail.Connection{Client: cfg.Destination.Ledger, Signer: key,
 			Organisation: cfg.Organisation.Name, Trail: cfg.TrailName()},
 		Retention: retention(cfg.Audit.RetentionDays),
+		OnRestore: func(ctx context.Context, tx *store.Tx) error { return endAccess(ctx, tx, vault, time.Now()) },
 	})
 	switch code, _ := reason.CodeOf(err); code {
 	case reason.UnknownContract:
@@ -111,7 +112,7 @@ func continueTrail(ctx context.Context, cfg *Config, db *store.DB, vault *secret
 	case reason.DatabaseRestored:
 		// A machine that is lost had come this far. The service treats this database as any restored one.
 		cfg.Destination.Left("the audit records of an earlier run",
-			"the new ledger has their anchors; start the daemon, and run quorate serve accept-restore")
+			"the new ledger has their anchors; start the daemon, and accept the restore as docs/guides/backups.md shows")
 		return nil
 	}
 	return store.Wrap("anchoring the audit trail on the new ledger", err)

@@ -130,5 +130,12 @@ func TestUnitingPeopleAndTheTrail(t *testing.T) {
 	t.Log("a backup from just before the switch counts as restored, even if somebody switches it again")
 	m.stop()
 	testkit.Check(t, os.WriteFile(m.cfg.SQLite(), backup, 0o600))
-	wantCode(t, "another switch", operator.Switch(ctx, m.frozen(true)), reason.DatabaseRestored)
+	testkit.Check(t, operator.Switch(ctx, m.frozen(true)))
+	if !slices.Contains(m.left, "the audit records of an earlier run") {
+		t.Errorf("left behind: %q", m.left)
+	}
+	s := testkit.Must(operator.Start(ctx, m.moved(), m.options()))
+	defer s.Stop()
+	testkit.Check(t, s.Keeper.Anchor(ctx))
+	wantCode(t, "the service after another switch", s.Keeper.Err(), reason.DatabaseRestored)
 }
