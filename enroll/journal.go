@@ -211,7 +211,9 @@ func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 		return t.Change(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where,
 			args(int64(e.logIndex), confirmBy)...)
 	}
-	return t.Change(update+`refusal = $4, revoke_for = 0`+where, args(int64(e.refusal))...)
+	// After a restore, the ledger may refuse a certificate that a client has. The CRLs must still list its revocation.
+	return t.Change(update+`refusal = $4, revoked = CASE WHEN revoke_for > 0 THEN 1 ELSE revoked END,
+		revoke_for = 0`+where, args(int64(e.refusal))...)
 }
 
 // confirm cancels the confirmation deadlines of requests. It reports for each whether its certificate is still good.

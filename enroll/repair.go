@@ -2,8 +2,11 @@ package enroll
 
 import (
 	"context"
+	"time"
 
+	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -71,4 +74,41 @@ func (s *Service) repairEntries(ctx context.Context, state *mirror.State, entrie
 				confirm_within = CASE WHEN confirm_by > 0 THEN confirm_within ELSE 0 END WHERE id = $1`, e.id)
 		}
 	})
+}
+
+// RevokedInJournal returns the certificates that a service's database has as revoked or as waiting for that, by the
+// SHA-256 of their issuer's certificate. It leaves out those that have expired, or have stayed on an earlier ledger.
+// Only the ledger has a revocation's date and reason, so each entry gets the time now and the reason unspecified.
+func RevokedInJournal(ctx context.Context, db *store.DB, now time.Time) (map[ledger.Hash][]crl.Entry, error) {
+	type row struct {
+		id, serial string
+		issuer     ledger.Hash
+		notAfter   time.Time
+		revoked    bool
+	}
+	columns := func(r *row) []any {
+		return []any{&r.id, &r.serial, (*hashColumn)(&r.issuer), store.Millis(&r.notAfter), &r.revoked}
+	}
+	found := map[ledger.Hash][]crl.Entry{}
+	for after := ""; ; {
+		// A query for the revoked rows alone could search a large table for longer than a statement may take.
+		rows, err := store.Collect(ctx, db, columns, `SELECT id, COALESCE(serial, ''), issuer, not_after,
+			revoked + revoke_for > 0 AND COALESCE(log_index, 1) > 0
+			FROM enroll_requests WHERE id > $1 ORDER BY id LIMIT 5000`, after)
+		if err != nil || len(rows) == 0 {
+			return found, store.Wrap("reading the revocations", err)
+		}
+		for _, r := range rows {
+			after = r.id
+			if !r.revoked || r.notAfter.Before(now) {
+				continue
+			}
+			serial, err := ParseSerial(r.serial)
+			if err != nil {
+				return nil, err
+			}
+			found[r.issuer] = append(found[r.issuer], crl.Entry{Serial: serial, NotAfter: r.notAfter, Since: now})
+		}
+		daemon.Progress(ctx)
+	}
 }

@@ -50,6 +50,15 @@ crl_number() {
 	fetch $1 '\.crl' | openssl crl -inform DER -noout -crlnumber | cut -dx -f2 | xargs printf '%48s' | tr ' ' 0
 }
 
+# first_crl CERT starts the daemon, and checks that the very first CRL that it serves lists a certificate.
+first_crl() (
+	url=$(openssl x509 -in $1 -noout -ext crlDistributionPoints | grep -o 'http.*')
+	quorate serve $CONFIG > corp.log 2>&1 &
+	trap 'kill $!; wait' EXIT
+	until curl -fs -o first.crl $url; do kill -0 $!; done
+	openssl crl -inform DER -in first.crl -noout -text | grep $(openssl x509 -in $1 -noout -serial | cut -d= -f2)
+)
+
 listing() { find corp -type f -exec sha256sum {} + | sort; }
 `
 
@@ -119,6 +128,11 @@ func TestRestoreTwice(t *testing.T) {
 	s.fails(`quorate restore monday.zip --config trial/quorate.json --signer safe/governance.key`,
 		`database-in-use.*is running as corp`)
 
+	if testtier.Long() {
+		s.run(`cp -r .config before; `+blocksOf(t, "backups.md", "Rehearse a restore")[0]+
+			`diff -r .config before; test ! -e rehearsal`, `Restored rehearsal/corp`)
+	}
+
 	s.run(`lot 30`)
 	var lost []string
 	for round, name := range []string{"first", "second"} {
@@ -171,6 +185,7 @@ func TestRestoreOverFolder(t *testing.T) {
 	s.run(`rm -r corp/state/node/data`)
 	s.refuses(`quorate node $CONFIG`, `run quorate restore`)
 	s.plainly(restore, `LOST: all log entries`, `keeps its database`)
+	s.run(`first_crl www.pem`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`quorate authority credential list`)
@@ -180,6 +195,7 @@ func TestRestoreOverFolder(t *testing.T) {
 	// The database goes back, but the log does not. The service accepts that by itself, and only once.
 	s.plainly(restore+` --replace`,
 		`keeps the folder's log`, `credential.revoke`, `service.db.before-restore`, `admin.json.before-restore`)
+	s.run(`first_crl www.pem`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`issue new; quorate serve audit verify`, `accepted gap`, `verified up to`)
@@ -201,7 +217,10 @@ func TestRestoreAsPeerOnNewMachine(t *testing.T) {
 	s := newInstallation(t, "")
 	s.run(`quorate backup monday.zip $CONFIG; rm -r corp .config
 		quorate restore monday.zip $CONFIG --peer partner=127.0.0.1:1 --yes | tee said
-		$(grep 'admin recover' said | sed s/NAME/alice/); test -s admin.json`,
+		for machine in restored without-context; do
+			$(grep 'admin recover' said)
+			test -s "$(jq -r '.contexts[.current].service' $QUORATE_CONFIG)"; rm -r .config
+		done`,
 		`context corp works with the node, but`, `has all roles`)
 }
 
@@ -353,7 +372,51 @@ func TestRestoreAsks(t *testing.T) {
 	s.run(answer("y", ""), `Restored corp`)
 }
 
+// TestFirstCRLOfLostDevice loses a device's publication, so that the ledger refuses to take its certificate again.
+func TestFirstCRLOfLostDevice(t *testing.T) {
+	testtier.Soak(t)
+	s := newInstallation(t, "--operator --vendor")
+	running := s.serveInstallation()
+	s.run(`quorate backup monday.zip $CONFIG; HTTP=$(jq -r .http.url initial.json)
+		quorate device new --org corp --serial CORP-A --out A
+		quorate cert submit --signer safe/line.key A/cert.pem
+		openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out A/new.key; cmp_ir A
+		quorate cert revoke --signer safe/admin.key A/cert.pem`)
+	s.eventually(`quorate serve audit list --action certificate.revoke`, `certificate:[0-9a-f]+ +ok`)
+	running.stop()
+	s.run(`rm -r corp/state/node/data; quorate restore monday.zip $CONFIG --sole-member; first_crl A/op.pem`)
+	running = s.serveInstallation()
+	s.eventually(`quorate serve audit list --action certificate.issue | grep 'certificate.issue' | grep -vw ok`, ``)
+	running.stop()
+	s.run(`first_crl A/op.pem`)
+}
+
+// TestReplaceOnPostgres follows the guide for a sole member whose database goes back.
+func TestReplaceOnPostgres(t *testing.T) {
+	testtier.Soak(t)
+	testtier.Peer(t, "pg_dump")
+	s, commands := newInstallation(t, ""), blocksOf(t, "backups.md", "PostgreSQL")
+	s.setenv("DATABASE", storetest.Postgres(t))
+	s.run(guide(t, "Move to PostgreSQL")[0])
+	running := s.serveInstallation()
+	s.run(`issue www; issue late; quorate serve admin add mallory --role admins --out mallory.json
+		quorate backup monday.zip $CONFIG; acme www revoke --keep; ` + commands[0] +
+		`acme late revoke --keep; quorate serve admin remove mallory`)
+	running.stop()
+
+	// Only the log has the second revocation. After the loss of the machine, only the dump has the first.
+	for _, round := range [][2]string{{"true", "late"}, {"rm -r corp .config", "www"}} {
+		s.run(round[0]+"\n"+commands[1]+commands[2], `all admins are removed`)
+		s.run(`first_crl ` + round[1] + `.pem`)
+		running = s.serveInstallation()
+		s.fails(`quorate serve admin show --service mallory.json`, `admin-token-refused`)
+		s.run(`issue after-` + round[1])
+		running.stop()
+	}
+}
+
 func TestRestoreVendor(t *testing.T) {
+	testtier.Soak(t)
 	s := newInstallation(t, "--vendor")
 	running := s.serveInstallation()
 	const publish = `publish() { quorate device new --org corp --serial CORP-$1 --out $1

@@ -24,6 +24,16 @@ func TestTwoLostDisks(t *testing.T) { runLost(t, "two-disks.sh") }
 func TestAllDisksLost(t *testing.T) { runLost(t, "all-disks.sh") }
 func TestLostChannels(t *testing.T) { runLost(t, "channels.sh") }
 
+func TestOneOfThreeLost(t *testing.T) {
+	guide, err := filepath.Abs("../../docs/guides/backups.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("GUIDE", guide)
+	t.Setenv("MEMBERS", "a b c")
+	runLost(t, "one-of-three.sh")
+}
+
 // runLost runs scripts of testdata/lost in one shell and an empty directory, after common.sh.
 func runLost(t *testing.T, names ...string) {
 	testtier.Soak(t)

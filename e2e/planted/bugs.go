@@ -7,6 +7,7 @@ var bugs = slices.Concat(
 	commitBugs, cosignBugs, orderBugs, queueBugs, nodeBugs, clockBugs,
 	unitingBugs,
 	wallClockBugs,
+	backupBugs,
 	ownCABugs,
 	durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
 	cardBugs, gatewayBugs, loginBugs, silenceBugs, policyBugs,

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
@@ -89,6 +90,30 @@ func RedirectContexts(ctx context.Context, origin string, nodes []string, policy
 		return "", nil
 	}
 	return last, c.write()
+}
+
+// SetAdminFile gives a saved context that has no admin file a new one, and returns its path.
+func SetAdminFile(ctx context.Context, name string, file admin.File) (string, error) {
+	c, err := readUserConfig(ctx)
+	if err != nil {
+		return "", err
+	}
+	saved, err := c.named(name)
+	if err != nil {
+		return "", err
+	}
+	saved.Service, err = filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name, "admin.json"))
+	if err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(filepath.Dir(saved.Service), 0o700); err != nil {
+		return "", err
+	}
+	if err := file.Write(saved.Service); err != nil {
+		return "", err
+	}
+	c.Contexts[name] = saved
+	return saved.Service, c.write()
 }
 
 // startsOver reports whether a new folder takes the place of the current context's: it has the same name, apart from an

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -103,10 +104,29 @@ func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
 // check is the node's readiness check at the monitor of a service in the same process.
 func (s *nodeStatus) check(ctx context.Context) error {
 	h, err := s.health(ctx)
-	if err == nil && !h.OK {
-		return errors.New(cmp.Or(faultOf(h), "the node is not healthy"))
+	if err != nil || h.OK {
+		return err
 	}
-	return err
+	fault := cmp.Or(faultOf(h), "the node is not healthy")
+	if mayHaveLostQuorum(h) {
+		fault += "; " + lostQuorumAdvice
+	}
+	return errors.New(fault)
+}
+
+// lostQuorumAdvice has a condition, because a node cannot tell a member that is down from one that has lost its disk.
+const lostQuorumAdvice = "if this lasts because members have lost their data, the ledger needs a recovery plan from quorate node continue plan; see docs/guides/backups.md#a-quorum-has-lost-its-data"
+
+// mayHaveLostQuorum reports whether one of several members cannot make blocks final for lack of the others. A member
+// that has lost its data may well be reachable, and still neither vote for a leader nor for the block that is waiting.
+func mayHaveLostQuorum(h wire.Health) bool {
+	if h.OK || h.Reachability == nil || h.Replica != nil || h.Halted != nil || h.Diverged != "" {
+		return false
+	}
+	if h.Reachability.MayFail < 0 {
+		return true
+	}
+	return len(h.Cosigned) > 1 && (h.Orderer.Leader == "" || h.Lag > 0)
 }
 
 // faultOf returns the sentence that says why a node is not healthy. Anybody may read it, like the report itself. For a
@@ -209,7 +229,11 @@ func readiness(
 		page := struct {
 			wire.Health
 			Warnings map[string]string `json:"warnings,omitempty"`
-		}{h, warnings()}
+		}{h, map[string]string{}}
+		maps.Copy(page.Warnings, warnings())
+		if mayHaveLostQuorum(h) {
+			page.Warnings["quorum"] = lostQuorumAdvice
+		}
 		_ = e.Encode(page) // The client may have disconnected.
 	}))
 }

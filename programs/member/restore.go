@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
@@ -44,4 +45,23 @@ func (c *Config) mustNotOpenKeys() bool {
 	return c.restoring && slices.ContainsFunc(c.KeyFiles(), func(file string) bool {
 		return keystore.IsURI(file) || keystore.Reference(file) != ""
 	})
+}
+
+// CheckForBackup checks the files that a start needs, beyond those that [ReadConfig] has read.
+func (c *Config) CheckForBackup() error {
+	if _, err := c.readResponder(); err != nil {
+		return err
+	}
+	return c.CheckFiles()
+}
+
+// CheckKeysOf checks that the node has each key that its entry in a member set names.
+func (c *Config) CheckKeysOf(own *ledger.Member) error {
+	for _, purpose := range nodePurposes {
+		if c.keys.find(own.Keys[purpose]) == nil {
+			file, _ := bootstrap.KeyFiles(c.Keys, purpose)
+			return fmt.Errorf("%s is not the key that the node's log names for %s", file, own.Name)
+		}
+	}
+	return nil
 }

@@ -98,6 +98,7 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 		// Usually there is no such file. One that stays only delays some answers after a start.
 		keeper.While(ctx, func(context.Context) { _ = os.Remove(cfg.StatePath(UncheckedName)) })
 	})
+	s.Go(func(ctx context.Context) { s.adviseOnRestore(ctx, cfg) })
 	s.OnClose(keeper.Close)
 	s.Check("restore", func(context.Context) error { return keeper.Ready() })
 	flag := func(name, help string, set func() bool) {

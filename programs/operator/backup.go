@@ -1,12 +1,15 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
+	"io/fs"
 	"os"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -33,6 +36,11 @@ const (
 	// UncheckedName is an empty file that says that the database may be an old backup. The service then does not wait
 	// for the ledger to tell it so. It removes the file once the database is known to be current, or is accepted.
 	UncheckedName = "restore-unchecked"
+	// BehindName is an empty file that says that the mirror or the log may lack revocations. The service then signs no
+	// CRL until it has compared the mirror with the nodes and with the database, and removes the file.
+	BehindName = "restore-behind"
+	// unloggedName is an empty file that exists while the database has revocations that the log lacks.
+	unloggedName = "unlogged-revocations"
 )
 
 // TrailName returns the name of the service's audit trail, which identifies its database.
@@ -49,7 +57,8 @@ func (c *Config) SQLite() string {
 // NotBackedUp returns the paths that a backup must not copy as files, because they would not fit its database.
 func (c *Config) NotBackedUp() []string {
 	paths := []string{c.StatePath(MirrorName), c.StatePath(adminsVersionFile), c.StatePath(AcceptedName),
-		c.StatePath(UncheckedName), c.StatePath(nextMirrorName)}
+		c.StatePath(UncheckedName), c.StatePath(BehindName), c.StatePath(unloggedName),
+		c.StatePath(nextMirrorName)}
 	if db := c.SQLite(); db != "" {
 		paths = append(paths, servicedb.Files(db)...)
 	}
@@ -63,6 +72,10 @@ func (c *Config) UnnamedFiles(ctx context.Context) (files []string, _ error) {
 		files, err = store.Collect(ctx, db, store.Single[string], `SELECT key_name FROM issuers`)
 		return err
 	})
+	for _, pattern := range []string{repairedRoot + "*.pem", repairedRoot + "*.crl"} {
+		names, _ := fs.Glob(os.DirFS(c.Dir), pattern) // The pattern is valid.
+		files = append(files, names...)
+	}
 	return append(files, c.StatePath(RootCRLName), c.StatePath(trustpolicy.CopyName),
 		c.SecretKey+secrets.RetiredSuffix), store.Wrap("reading the issuers", err)
 }
@@ -155,4 +168,21 @@ func (s *Service) acceptInAdvance(ctx context.Context, file string) {
 		done()
 		return nil
 	})
+}
+
+// adviseOnRestore logs how to get back in whenever the service finds its database restored, until ctx ends. The health
+// report is public, so it cannot have the path.
+func (s *Service) adviseOnRestore(ctx context.Context, cfg *Config) {
+	var logged bool
+	for daemon.Sleep(ctx, time.Second) {
+		if _, err := os.Stat(cfg.StatePath(AcceptedName)); err == nil {
+			continue
+		}
+		code, _ := reason.CodeOf(s.Keeper.Err())
+		if code == reason.DatabaseRestored && !logged {
+			s.Log.Warn("the restore has removed all admins; get back in, and follow docs/guides/backups.md#after-a-restore",
+				"repair", "quorate serve admin recover admin --config "+input.Quote(cmp.Or(cfg.File, "FILE")))
+		}
+		logged = code == reason.DatabaseRestored
+	}
 }

@@ -46,6 +46,7 @@ type issuingCAs struct {
 	listener   *listenerCertificate
 	keeper     *audittrail.Keeper
 	imported   *imported.Store
+	unlogged   *unloggedRevocations
 	signatures atomic.Int64
 	byID       sync.Map     // *issuerServices
 	byKey      sync.Map     // *delegation
@@ -140,6 +141,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	c.Mount(s.Env.Admin)
 	s.Go(c.Run)
 	s.Go(c.adviseOnDates)
+	s.followUnlogged(c)
 	s.Warning("issuers", c.Check)
 	s.Warning("root_crl", func(context.Context) error { return c.State().CheckRootCRLs(cfg.HTTP.URL, s.Now()) })
 	s.checkKey("ca_signer", func() crypto.Signer {
@@ -312,6 +314,8 @@ func (c *issuingCAs) mountCRLs(_ context.Context, env *component.Env) error {
 		switch t := env.Mirror.AsOf(); {
 		case t.IsZero():
 			return errors.New("the service has not read the whole log yet")
+		case c.unlogged.byKey.Load() == nil:
+			return errors.New("the service has not compared its database with the current log yet")
 		case env.Now().After(t.Add(lifetime)):
 			return fmt.Errorf("the CRLs expired at %s", t.Add(lifetime).Format(time.RFC3339))
 		}
@@ -348,7 +352,7 @@ func (c *issuingCAs) serveCRL(w http.ResponseWriter, r *http.Request, i *issuers
 		signer, err := crl.NewSigner(
 			crl.SignerConfig{CA: i.Chain[0], Key: i.Key, Layout: layout, Lifetime: c.crlLifetime()})
 		if err == nil { // newAuthority and mountCRLs have checked the configuration.
-			cached.CompareAndSwap(nil, new(crl.NewHandler(signer, crlSource{own.listed, c.restored}, c.env.Logger)))
+			cached.CompareAndSwap(nil, new(crl.NewHandler(signer, crlSource{c, i}, c.env.Logger)))
 		}
 	}
 	if handler := cached.Load(); handler != nil {

@@ -17,6 +17,9 @@ import (
 // followIssuersGuide is the repair for a root whose files the service cannot find.
 const followIssuersGuide = "follow docs/guides/operator/issuers.md"
 
+// repairedRoot begins the names of the files of a root from issuerRepair. The id of the replaced root follows.
+const repairedRoot = "root-after-"
+
 // A futureDate is something that a root has signed while a clock was ahead.
 type futureDate struct {
 	what   string
@@ -85,7 +88,7 @@ func (c *issuingCAs) issuerRepair(state *issuers.State, now time.Time) string {
 	url := input.Quote(c.cfg.HTTP.URL)
 	var first, last []string
 	if !oldRoot.Current(now) {
-		name := "root-after-" + oldRoot.ID
+		name := repairedRoot + oldRoot.ID
 		next := c.rootFiles(name)
 		if idInFile(c.cfg.Path(name+".pem")) == "" { // Otherwise an earlier attempt has got this far.
 			first = append(first, fmt.Sprintf("quorate authority root rotate --force --root %s --http-url %s --name 'Root CA after %s' --new-key %s %s",
@@ -139,7 +142,7 @@ func (c *issuingCAs) rootFiles(name string) rootFiles {
 func (c *issuingCAs) findRoot(id string) (rootFiles, bool) {
 	names := []string{"root"}
 	for _, r := range c.State().Roots {
-		names = append(names, "root-after-"+r.ID)
+		names = append(names, repairedRoot+r.ID)
 	}
 	for _, name := range names {
 		if idInFile(c.cfg.Path(name+".pem")) == id {

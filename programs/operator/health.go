@@ -73,7 +73,7 @@ func checkQuorum(ctx context.Context, nodes *client.Client) (fault error) {
 		if r.MayFail >= 0 {
 			return nil
 		}
-		fault = fmt.Errorf("the ledger has no quorum (%s)", r)
+		fault = fmt.Errorf("the ledger has no quorum (%s); if they have lost their data, the members need a recovery plan from quorate node continue plan", r)
 	}
 	return fault
 }

@@ -74,17 +74,27 @@ func (c *issuingCAs) restored() bool {
 
 // A crlSource is the crl.Source of one issuer.
 type crlSource struct {
-	*imported.Tracker
-	restored func() bool
+	cas    *issuingCAs
+	issuer *issuers.Issuer
 }
 
-// State returns no state while a restore may have undone imported revocations.
+// State returns no state while a restore may have undone revocations that it cannot add.
 func (s crlSource) State() (*crl.State, error) {
-	state, err := s.Tracker.State()
-	if state != nil && state.Imported != nil && s.restored() {
+	// These come first, because one is forgotten as soon as the mirror has it.
+	unlogged, known := s.cas.unlogged.of(s.issuer)
+	if !known {
+		return nil, nil
+	}
+	state, err := s.cas.services(s.issuer).listed.State()
+	if state == nil || state.Imported != nil && s.cas.restored() {
 		return nil, err
 	}
-	return state, err
+	if len(unlogged) == 0 {
+		return state, err
+	}
+	merged := *state
+	merged.Entries = slices.Concat(unlogged, state.Entries) // A later entry replaces one with its serial number.
+	return &merged, err
 }
 
 // serveImported answers an OCSP request that asks about an imported certificate, and reports whether it has. It uses

@@ -254,9 +254,10 @@ setup_member_backup() {
 # accept_restore takes the guide's steps that follow each restore of one of several members, however old the backup is.
 accept_restore() {
 	prints database-restored ready
-	quorate serve admin recover alice $CONFIG --out alice.json
-	echo 'export QUORATE_SERVICE=alice.json' >>env
-	quorate serve accept-restore --service alice.json
+	local repair
+	repair=$(grep 'has removed all admins' daemon.log | grep -m 1 -o 'quorate serve admin recover [^"]*')
+	eval "$repair"
+	quorate serve accept-restore
 	rm unaccepted
 }
 

@@ -20,6 +20,8 @@ func NewBackup() *cobra.Command {
 file. The daemon may be running. The file has private keys and subscribers' data, so protect it like the machine.
 Never give it to another member.
 
+The command reads the file back. It fails if a key or another file that a restore needs is missing or damaged.
+
 The backup never has the keys in offline/. The command says what else needs a backup of its own: a database in
 PostgreSQL, keys in a hardware module, and files outside the directory of --config. See docs/guides/backups.md.`,
 		Example: "  quorate backup monday.zip --config corp/quorate.json",

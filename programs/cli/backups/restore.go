@@ -113,16 +113,16 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	var file admin.File
 	if r.EndAccess {
 		if backup.URIOf(cfg.Path(cfg.Service.Admin.Key)) != "" {
-			return errors.New("no admin has a token, because admin.key was not used; run quorate serve admin recover")
+			return errors.New("no admin has a token, because admin.key was not used; run " + r.recoverCommand())
 		}
 		var err error
 		if file, err = operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, time.Now); err != nil {
-			return fmt.Errorf("%w; run quorate serve admin recover", err)
+			return fmt.Errorf("%w; run %s", err, r.recoverCommand())
 		}
 		r.AdminFile = cfg.Path("admin.json")
 		if err := r.writeAdminFile(file, r.AdminFile); err != nil {
 			r.AdminFile = ""
-			return fmt.Errorf("%w; run quorate serve admin recover", err)
+			return fmt.Errorf("%w; run %s", err, r.recoverCommand())
 		}
 	}
 	name, err := r.updateContext(ctx, file)
@@ -138,6 +138,11 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	}
 	r.PolicyExpired, err = cli.RenewExpiredContext(ctx, name, r.SoleMember)
 	return err
+}
+
+// recoverCommand returns the command that gives the user's context a working admin file.
+func (r *restored) recoverCommand() string {
+	return "quorate serve admin recover " + restoredAdmin + " --config " + input.Quote(r.config)
 }
 
 // updateContext returns the name of the installation's context, or "" if there is none. If fresh has a token, that
@@ -213,8 +218,7 @@ func (r *restored) aboutFiles() (lines []string) {
 	}
 	if r.Context != "" && r.nodeOnly {
 		lines = append(lines, "The context "+r.Context+" works with the node, but no backup has an admin file for the service. Once the daemon runs, get one:",
-			"  quorate serve admin recover NAME --config "+r.config+" --out admin.json",
-			"  export QUORATE_SERVICE=admin.json")
+			"  "+r.recoverCommand())
 	} else if r.Context != "" && !r.PolicyExpired {
 		lines = append(lines, "The context "+r.Context+" works with this installation.")
 	}

@@ -14,8 +14,10 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/accounts"
 )
@@ -177,7 +179,8 @@ func newAdminRecover() *cobra.Command {
 when no admin has a valid token. The service may be running. The audit trail records it.
 
 The command puts the token into your saved contexts for NAME at this service. If there are none, it repairs the first
-context whose token the service refuses. Without such a context, it needs --out.`,
+context whose token the service refuses. If no context has an admin file of this service, as on a new machine, the
+current context of its ledger or a new context gets one. In any other case, the command needs --out.`,
 		Example: "  quorate serve admin recover alice --config svc/quorate.json --out alice.json",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -200,6 +203,9 @@ func recoverAdmin(ctx context.Context, cfg *operator.Config, name, out string) (
 	admins, err := operator.AdminsOf(ctx, cfg, paths)
 	if err != nil {
 		return nil, err
+	}
+	if out == "" && len(admins) == 0 {
+		return recoverIntoContext(ctx, cfg, name, contexts)
 	}
 	contexts = contextsToRepair(contexts, admins, name)
 	if out == "" && len(contexts) == 0 {
@@ -241,6 +247,55 @@ func recoverAdmin(ctx context.Context, cfg *operator.Config, name, out string) (
 		summary.Add("The context %s has the new token.", c.Name)
 	}
 	return summary, nil
+}
+
+// recoverIntoContext gives an admin a new token on a machine where no context has an admin file of the service.
+func recoverIntoContext(ctx context.Context, cfg *operator.Config, name string, all []cli.FolderContext) (
+	*cli.Summary, error,
+) {
+	chosen, err := contextFor(ctx, cfg, all)
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("--out is missing, and no context can be saved: %w", err))
+	}
+	file, err := operator.RecoverAdmin(ctx, cfg, name, time.Now)
+	if err != nil {
+		return nil, err
+	}
+	path, err := cli.SetAdminFile(ctx, chosen, file)
+	if err != nil {
+		return nil, fmt.Errorf("%w; run the command again with --out", err)
+	}
+	summary := cli.Summarise(map[string]string{"name": name, "admin_file": path},
+		"%s has all roles. Their admin file is %s.", name, path)
+	return summary.Add("The context %s has the new token.", chosen), nil
+}
+
+// contextFor returns the name of a context that can take the service's admin file. That is one of the same ledger
+// without such a file, which is the current one or has the organisation's name. If there is none, it saves one.
+func contextFor(ctx context.Context, cfg *operator.Config, all []cli.FolderContext) (string, error) {
+	path, err := trustpolicy.InEffect(cfg.Path(cfg.Ledger.Policy), cfg.StatePath(trustpolicy.CopyName), time.Now())
+	if err != nil {
+		return "", err
+	}
+	own, err := input.ParsePolicyFile(path)
+	if err != nil {
+		return "", err
+	}
+	for i, c := range all {
+		if c.Service != "" || i > 0 && c.Name != cfg.Organisation.Name {
+			continue
+		}
+		if policy, err := input.ParsePolicyFile(c.Policy); err == nil && policy.Covers(own.Origin) {
+			return c.Name, nil
+		}
+	}
+	name, _, err := cli.SaveContext(ctx, cli.FolderContext{
+		Name:   cfg.Organisation.Name,
+		Nodes:  cfg.Ledger.Nodes,
+		Policy: path,
+		KeyDir: cfg.Path(installation.OfflineDir),
+	})
+	return name, err
 }
 
 // contextsToRepair returns the contexts of the named admin, or else the first one whose token the service refuses.

@@ -13,6 +13,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
@@ -36,14 +38,16 @@ type Written struct {
 	Database bool   `json:"database"` // whether the backup has an SQLite database
 	// Postgres says that the service's database is in PostgreSQL, and needs a backup of its own.
 	Postgres bool `json:"postgres"`
-	// Outside has the files that the daemon needs, but that are outside the folder, hidden or libraries.
+	// Outside has the files that the daemon needs, but that are outside the folder, hidden or libraries. It also
+	// has the links to directories that the backup does not follow.
 	Outside []string `json:"outside"`
 	// InModule says that a key is behind a KMS URI, as in a hardware module. The backup has only that URI.
 	InModule bool `json:"keys_in_module"`
 }
 
 // Write backs up the installation with the given configuration file into a new file with the mode 0600. The daemon may
-// be running. If Write fails, it leaves no file.
+// be running. Write reads the file back, and fails if a file that a restore needs is missing or damaged. If Write
+// fails, it leaves no file.
 func Write(ctx context.Context, config, to string, now time.Time) (*Written, error) {
 	cfg, err := installation.ReadConfig(config)
 	if err != nil {
@@ -63,8 +67,8 @@ func Write(ctx context.Context, config, to string, now time.Time) (*Written, err
 		return nil, reason.New(reason.BackupUnusable,
 			"%s would become part of the next backup; choose another directory", to)
 	}
-	b := &backup{cfg: cfg, folder: folder, Written: Written{File: to, Outside: []string{}}}
-	err = durable.Write(to, 0o600, func(w io.Writer) error { return b.write(ctx, w, now) })
+	b := &backup{cfg: cfg, folder: folder, now: now, Written: Written{File: to, Outside: []string{}}}
+	err = b.create(ctx)
 	if errors.Is(err, os.ErrPermission) {
 		return nil, err // The command then names the path's owner.
 	}
@@ -72,6 +76,7 @@ func Write(ctx context.Context, config, to string, now time.Time) (*Written, err
 		return nil, reason.New(reason.BackupUnusable, "%v", err)
 	}
 	if cfg.Node != nil {
+		_ = removeLeftovers(cfg.Node.Data + member.BackupSuffix) // They are empty.
 		// The node's metrics show this file's time. If it cannot be written, the alert for a missing backup says so.
 		_ = durable.WriteFile(cfg.Node.Data+member.BackupSuffix, nil, 0o600)
 	}
@@ -83,10 +88,42 @@ type backup struct {
 	Written
 	cfg    *installation.Config
 	folder *folder
+	now    time.Time
 	out    *writer
 }
 
-func (b *backup) write(ctx context.Context, w io.Writer, now time.Time) error {
+// create writes the file, which gets its name only after it has been verified.
+func (b *backup) create(ctx context.Context) error {
+	const unusable = "no backup was written, because it could not be restored: %w; put that right, and keep your earlier backups"
+	if _, err := b.checkFolder(ctx); err != nil {
+		return fmt.Errorf(unusable, err)
+	}
+	if err := removeLeftovers(b.File); err != nil {
+		return err
+	}
+	unverified := b.File + "." + rand.Text() + temporarySuffix
+	file, err := os.OpenFile(unverified, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(unverified)
+	defer file.Close()
+	if err := b.write(ctx, file); err != nil {
+		return err
+	}
+	if err := file.Sync(); err != nil {
+		return err
+	}
+	if err := file.Close(); err != nil {
+		return err
+	}
+	if err := b.verify(ctx, unverified); err != nil {
+		return fmt.Errorf(unusable, err)
+	}
+	return disk.Rename(unverified, b.File)
+}
+
+func (b *backup) write(ctx context.Context, w io.Writer) error {
 	b.out = newWriter(w)
 	for _, step := range []func(context.Context) error{b.addLog, b.addDatabase, b.addFiles} {
 		if err := step(ctx); err != nil {
@@ -94,7 +131,7 @@ func (b *backup) write(ctx context.Context, w io.Writer, now time.Time) error {
 		}
 	}
 	m := identify(b.cfg)
-	m.Time = now.UTC()
+	m.Time = b.now.UTC()
 	return b.out.finish(m)
 }
 
@@ -129,7 +166,7 @@ func (b *backup) addDatabase(ctx context.Context) error {
 	if b.Database, b.Postgres = db != "", db == ""; b.Postgres {
 		return nil
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(b.File), filepath.Base(b.File)+".*"+temporarySuffix)
+	tmp, err := os.OpenFile(b.File+"."+rand.Text()+temporarySuffix, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
 )
 
@@ -34,6 +37,9 @@ func (c *changes) keep() { c.undos = nil }
 // mkdir creates a directory and its missing parents.
 func (c *changes) mkdir(dir string, mode fs.FileMode) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := disk.CheckTarget(dir); err != nil {
 		return err
 	}
 	if err := c.mkdir(filepath.Dir(dir), mode); err != nil {
@@ -69,6 +75,9 @@ func (c *changes) create(path string, mode fs.FileMode, content io.Reader) error
 	if err := c.mkdir(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
+	if err := removeLeftovers(path); err != nil {
+		return err
+	}
 	c.undos = append(c.undos, func() error { return os.RemoveAll(path) })
 	return durable.Write(path, mode, func(w io.Writer) error {
 		_, err := io.Copy(w, content)
@@ -85,4 +94,28 @@ func (c *changes) extract(f *zip.File, path string) error {
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// removeLeftovers deletes the temporary files that a killed command has left beside a path, including SQLite's. They
+// may have keys or subscribers' data, and they take the space that the next attempt needs.
+func removeLeftovers(path string) error {
+	dir := filepath.Dir(path)
+	names, err := disk.Children(dir)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil // A directory for backups may allow only writing.
+	}
+	if err != nil {
+		return err
+	}
+	temporary := regexp.MustCompile(`^\.[A-Z2-7]{26,}\.tmp`) // The random part is from rand.Text.
+	for _, name := range names {
+		rest, found := strings.CutPrefix(name, filepath.Base(path))
+		if !found || !temporary.MatchString(rest) {
+			continue
+		}
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

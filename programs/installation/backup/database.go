@@ -1,13 +1,15 @@
 package backup
 
 import (
+	"archive/zip"
+	"bytes"
 	"context"
 	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -31,6 +33,9 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 	case r.archive.database == nil:
 		return reason.New(reason.BackupUnusable, "%s has no database, because that was in PostgreSQL, but %s names %s",
 			r.Backup, r.Config, s.Database)
+	}
+	if err := removeLeftovers(s.SQLite()); err != nil {
+		return err
 	}
 	r.staged = s.SQLite() + "." + rand.Text() + temporarySuffix
 	if err := r.extract(r.archive.database, r.staged); err != nil {
@@ -98,11 +103,8 @@ func (r *restore) restoreDatabase(ctx context.Context) error {
 	if err := r.mark(replacingDatabase); err != nil {
 		return err
 	}
-	for _, f := range r.archive.files { // The folder's key file may have lost the keys of that time.
+	for _, f := range r.otherSecretKeys() {
 		path := pathOf(r.dir, f)
-		if strings.TrimSuffix(path, secrets.RetiredSuffix) != s.Path(s.SecretKey) || slices.Contains(r.added, path) {
-			continue
-		}
 		if err := r.setAside(path); err != nil {
 			return err
 		}
@@ -117,6 +119,33 @@ func (r *restore) restoreDatabase(ctx context.Context) error {
 		return err
 	}
 	return r.rename(r.staged, s.SQLite())
+}
+
+// otherSecretKeys returns the backup's files with the keys of its database, where the folder's differ. Those may have
+// lost the keys of that time.
+func (r *restore) otherSecretKeys() (files []*zip.File) {
+	s := r.cfg.Service
+	for _, f := range r.archive.files {
+		path := pathOf(r.dir, f)
+		if strings.TrimSuffix(path, secrets.RetiredSuffix) == s.Path(s.SecretKey) && !hasContent(path, f) {
+			files = append(files, f)
+		}
+	}
+	return files
+}
+
+// hasContent reports whether a small file is readable, and equal to an entry.
+func hasContent(path string, f *zip.File) bool {
+	ours, err := os.ReadFile(path)
+	if err != nil || uint64(len(ours)) != f.UncompressedSize64 {
+		return false
+	}
+	var theirs []byte
+	err = read(f, func(r io.Reader) (err error) {
+		theirs, err = io.ReadAll(r)
+		return err
+	})
+	return err == nil && bytes.Equal(ours, theirs)
 }
 
 // stagedService returns the service's settings with the backup's database.

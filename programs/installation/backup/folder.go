@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -85,9 +86,27 @@ func within(dir, path string) (name string, ok bool) {
 
 // copiesAllOf reports whether a path is in the directory that is copied whole.
 func (f *folder) copiesAllOf(path string) bool {
-	path, _ = filepath.Abs(path) // Writing the file reports the failure.
-	_, ok := within(f.state, path)
-	return ok
+	dir := filepath.Dir(path)
+	return liesIn(dir, f.state) || liesIn(dir, f.cfg.Path(installation.NodeDir))
+}
+
+// liesIn reports whether an existing path is a directory or is below it, also by way of a link or a bind mount.
+func liesIn(path, dir string) bool {
+	want, err := os.Stat(dir)
+	if err != nil {
+		return false
+	}
+	path, _ = filepath.Abs(path) // Whatever uses the path reports these failures.
+	path, _ = filepath.EvalSymlinks(path)
+	for {
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, want) {
+			return true
+		}
+		if filepath.Dir(path) == path {
+			return false
+		}
+		path = filepath.Dir(path)
+	}
 }
 
 // A listing is the result of folder.list.
@@ -106,7 +125,7 @@ func (f *folder) named(ctx context.Context) (names []string, err error) {
 	}
 	names = appendStrings(append(names, installation.RootName), f.settings)
 	if n := f.cfg.Node; n != nil {
-		names = append(append(names, n.KeyFiles()...), filepath.Clean(n.Data)+member.SetSuffix)
+		names = append(append(names, n.KeyFiles()...), n.Genesis, filepath.Clean(n.Data)+member.SetSuffix)
 	}
 	for i, name := range names {
 		names[i] = f.path(name)
@@ -117,12 +136,14 @@ func (f *folder) named(ctx context.Context) (names []string, err error) {
 // list finds the files for a backup.
 func (f *folder) list(ctx context.Context) (l listing, _ error) {
 	paths, err := f.named(ctx)
-	if err == nil {
-		paths, err = f.walk(paths, f.state)
-	}
 	if err != nil {
 		return l, err
 	}
+	walked, err := f.walk(nil, f.state)
+	if err != nil {
+		return l, err
+	}
+	paths = append(paths, walked...)
 	slices.Sort(paths)
 	for _, path := range slices.Compact(paths) {
 		if keystore.IsURI(path) {
@@ -133,11 +154,14 @@ func (f *folder) list(ctx context.Context) (l listing, _ error) {
 		if os.IsPermission(err) {
 			return l, err
 		}
+		if err == nil && info.IsDir() && slices.Contains(walked, path) {
+			l.outside = append(l.outside, path)
+		}
 		if err != nil || !info.Mode().IsRegular() || f.excludes(path) {
 			continue // Most strings of a configuration name no file.
 		}
 		l.inModule = l.inModule || keystore.Reference(path) != ""
-		if name, ok := within(f.cfg.Dir, path); ok && restorable(name) && !hasProgram(path) {
+		if name, ok := within(f.cfg.Dir, path); ok && restorable(name) && !hasProgram(path) && !f.isOffline(path) {
 			l.inside = append(l.inside, name)
 		} else {
 			l.outside = append(l.outside, path)
@@ -167,22 +191,45 @@ func appendStrings(all []string, value any) []string {
 }
 
 // walk appends the paths below a directory, which need not exist. It leaves out what an earlier restore has kept aside.
+// Of the links to directories, it follows only those of the layout, because another may lead anywhere.
 func (f *folder) walk(paths []string, dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if os.IsNotExist(err) {
 		return paths, nil
 	}
+	if err != nil {
+		return nil, err
+	}
+	node := f.cfg.Path(installation.NodeDir)
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		switch {
-		case err != nil:
-		case f.excludes(path), e.Name() == "lost+found":
+		case f.excludes(path), e.Name() == disk.LostAndFound, f.isOffline(path):
 		case strings.Contains(e.Name(), recovery.AsideMark), strings.Contains(e.Name(), temporarySuffix):
-		case e.IsDir():
+		case e.IsDir() && path != node && liesIn(path, node) && liesIn(node, path): // The link leads here.
+		case e.IsDir(), path == node, path == f.cfg.Path(installation.NodeKeysDir):
 			paths, err = f.walk(paths, path)
+			if err != nil {
+				return nil, err
+			}
 		default:
 			paths = append(paths, path)
 		}
 	}
-	return paths, err
+	return paths, nil
+}
+
+// isOffline reports whether a path is another name for something among the offline keys. That directory may be a whole
+// disk, on which the state lies too.
+func (f *folder) isOffline(path string) bool {
+	offline := f.cfg.Path(installation.OfflineDir)
+	if !liesIn(path, offline) {
+		return false
+	}
+	for _, dir := range []string{f.cfg.Dir, f.state, f.cfg.Path(installation.NodeDir)} {
+		if liesIn(path, dir) && liesIn(dir, offline) {
+			return false
+		}
+	}
+	return true
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"maps"
 	"os"
@@ -147,13 +148,8 @@ func (r *restore) startNewLog(ctx context.Context) (previous string, _ error) {
 		return "", ctx.Err()
 	}
 	if s := r.cfg.Service; s != nil {
-		if err := os.RemoveAll(s.StatePath(operator.MirrorName)); err != nil { // It may have lost entries.
+		if err := r.prepareService(ctx, s); err != nil {
 			return "", err
-		}
-		if r.result.Database == InPostgres {
-			if err := r.endAccess(ctx, s); err != nil {
-				return "", err
-			}
 		}
 	}
 	set, err := r.survey.Members()
@@ -164,6 +160,24 @@ func (r *restore) startNewLog(ctx context.Context) (previous string, _ error) {
 		Member: r.cfg.Node.Member, Set: set, Log: r.signed.Plan().Start.Log, AsOf: now,
 	}
 	return r.survey.Apply(r.signed, r.Now())
+}
+
+// prepareService takes the mirror away, which may have lost entries. If the plan says so, it also ends the access that
+// a database in PostgreSQL has revived. That cannot be undone, so the folder stays half restored after a later failure.
+func (r *restore) prepareService(ctx context.Context, s *operator.Config) error {
+	if mirror := s.StatePath(operator.MirrorName); exists(mirror) {
+		if err := r.rename(mirror, mirror+"."+rand.Text()+temporarySuffix); err != nil {
+			return err
+		}
+	}
+	if r.result.Database != InPostgres || !r.result.EndAccess {
+		return nil
+	}
+	if err := r.mark(replacingDatabase); err != nil {
+		return err
+	}
+	r.keep()
+	return r.endAccess(ctx, s)
 }
 
 // signPlan writes and signs the plan with which the only member continues from the surveyed log.

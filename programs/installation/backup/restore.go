@@ -18,9 +18,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/offer"
+	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -73,10 +75,9 @@ type restore struct {
 	archive *archive // empty without a backup
 	dir     string
 	cfg     *installation.Config
-	added   []string // the files that the folder lacked
-	marked  bool     // the marker exists
-	earlier string   // the marker's content, if an interrupted restore has left it
-	staged  string   // the backup's database, next to the service's
+	marked  bool   // the marker exists
+	earlier string // the marker's content, if an interrupted restore has left it
+	staged  string // the backup's database, next to the service's
 
 	channel recovery.Channel
 	survey  *recovery.Survey // nil without a valid copy of the log
@@ -111,13 +112,16 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 	for _, step := range []func(context.Context) error{
 		r.addFiles, r.readConfig, r.stageDatabase, r.surveyLog, // These look.
 		r.agree,
-		r.restoreDatabase, r.checkFiles, r.addPeers, r.restoreLog, // These act.
+		r.begin, r.restoreDatabase, r.checkFiles, r.addPeers, r.restoreLog, // These act.
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
 	r.keep()
+	if err := r.removeTemporaryFiles(); err != nil {
+		return nil, err
+	}
 	r.result.Aside, r.result.Config = r.aside, r.cfg
 	if r.Finish != nil {
 		r.Finish(&r.result)
@@ -130,8 +134,12 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 
 // agree makes the plan, and asks the owner. A missing governance key shows before the question.
 func (r *restore) agree(context.Context) (err error) {
-	r.facts.backupTime, r.facts.replace = r.archive.Time, r.Replace
+	r.facts.backupTime = r.archive.Time
+	r.facts.replace = r.Replace || r.earlier == replacingDatabase
 	if r.result.Plan, err = decide(r.facts); err != nil {
+		return err
+	}
+	if err := disk.CheckReplaceable(r.replacedPaths()...); err != nil {
 		return err
 	}
 	if r.result.Step == NewLog {
@@ -142,16 +150,60 @@ func (r *restore) agree(context.Context) (err error) {
 	return r.Confirm(&r.result.Plan)
 }
 
+// replacedPaths returns the files and directories that the plan replaces.
+func (r *restore) replacedPaths() (paths []string) {
+	step, s := r.result.Step, r.cfg.Service
+	if step == NewLog || step == Fetch {
+		paths = append(paths, r.cfg.Node.Data)
+	}
+	if step == NewLog && s != nil {
+		paths = append(paths, s.StatePath(operator.MirrorName))
+	}
+	if step == Fetch && len(r.Peers) > 0 {
+		paths = append(paths, r.Config)
+	}
+	if r.result.Database == FromBackup {
+		paths = append(paths, servicedb.Files(s.SQLite())...)
+		for _, f := range r.otherSecretKeys() {
+			paths = append(paths, pathOf(r.dir, f))
+		}
+	}
+	return paths
+}
+
+// begin tells the service that it has been restored, so that its first CRL lacks no revocation.
+func (r *restore) begin(context.Context) error {
+	if r.cfg.Service == nil {
+		return nil
+	}
+	return r.touch(r.cfg.Service.StatePath(operator.BehindName))
+}
+
+// removeTemporaryFiles deletes what this restore, or one that was killed, no longer needs.
+func (r *restore) removeTemporaryFiles() error {
+	paths := []string{r.Config, r.marker()}
+	if s := r.cfg.Service; s != nil {
+		paths = append(paths, s.StatePath(operator.MirrorName), s.Path("admin.json"))
+	}
+	for _, path := range paths {
+		if err := removeLeftovers(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // close releases the survey, and undoes the changes that are not final.
-func (r *restore) close() (err error) {
+func (r *restore) close() error {
+	var errs []error // Each step runs, even if an earlier one has failed.
 	if r.survey != nil {
-		err = r.survey.Close()
+		errs = append(errs, r.survey.Close())
 	}
-	err = errors.Join(err, r.undo())
 	if r.staged != "" {
-		err = errors.Join(err, os.RemoveAll(r.staged))
+		errs = append(errs, removeLeftovers(r.cfg.Service.SQLite()))
 	}
-	return err
+	errs = append(errs, r.undo())
+	return errors.Join(errs...)
 }
 
 // The contents of the marker. After replacingDatabase, the folder's database may already be the backup's, so a repeated
@@ -179,6 +231,9 @@ func (r *restore) mark(content string) error {
 // addFiles adds the files that the folder lacks, because the later steps need the configuration and the keys.
 func (r *restore) addFiles(context.Context) error {
 	content, err := os.ReadFile(r.marker())
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
 	r.earlier, r.marked = string(content), err == nil
 	r.facts.newFolder = r.marked || !exists(r.Config)
 	switch {
@@ -202,13 +257,15 @@ func (r *restore) addFiles(context.Context) error {
 		case ours.excludes(path):
 			return reason.New(reason.BackupUnusable, "%s has the file %q, which does not belong in a backup of %s; use another backup", r.Backup, strings.TrimPrefix(f.Name, filesPrefix), r.Config)
 		case !exists(path):
-			r.added = append(r.added, path)
-			if err := errors.Join(r.mark(addingFiles), r.extract(f, path)); err != nil {
+			r.facts.files++
+			if err := r.mark(addingFiles); err != nil {
+				return err
+			}
+			if err := r.extract(f, path); err != nil {
 				return err
 			}
 		}
 	}
-	r.facts.files = len(r.added)
 	return nil
 }
 
@@ -245,7 +302,10 @@ func (r *restore) addConfig() error {
 				path, r.Backup, configEntry, r.Config)
 		}
 	}
-	if err := errors.Join(r.mkdir(r.dir, 0o755), r.mark(addingFiles)); err != nil {
+	if err := r.mkdir(r.dir, 0o755); err != nil {
+		return err
+	}
+	if err := r.mark(addingFiles); err != nil {
 		return err
 	}
 	r.undos = append(r.undos, func() error { return os.RemoveAll(r.Config) })

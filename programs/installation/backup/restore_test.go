@@ -36,6 +36,10 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
+	return createFixture(t)
+}
+
+func createFixture(t *testing.T) *fixture {
 	port := testkit.Must(freeport.Range(installation.PortCount))
 	created := testkit.Must(installation.Create(t.Context(), installation.CreateConfig{
 		Dir: filepath.Join(t.TempDir(), "corp"), DNS: "corp.example",

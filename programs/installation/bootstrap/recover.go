@@ -35,7 +35,7 @@ func InitData(dir, tmp string, genesis []byte, rejoin bool) error {
 	}
 	err := node.Init(node.Config{FS: vfs.Default, Dir: tmp, Genesis: genesis, Log: QuietLog(), Rejoin: rejoin})
 	if err != nil {
-		return err
+		return errors.Join(err, os.RemoveAll(tmp))
 	}
 	if err := os.Rename(tmp, dir); err != nil {
 		return fmt.Errorf("initialising %s: %w", dir, err)

@@ -65,6 +65,9 @@ type writeFile func(name string, data []byte) error
 
 // writeBackup writes the files of an export.
 func writeBackup(ctx context.Context, s *source, write writeFile) error {
+	if s.note == nil {
+		return reason.New(reason.BadCopy, "%s has no checkpoint; start a new node first, and restore one that has lost its data", s.name)
+	}
 	cp, _, err := tlog.ParseNote(s.note)
 	if err != nil {
 		return reason.New(reason.BadCopy, "%s has no valid checkpoint: %v", s.name, err)
@@ -79,6 +82,23 @@ func writeBackup(ctx context.Context, s *source, write writeFile) error {
 
 // copyEntries copies the entries below a checkpoint, and checks that they have its root.
 func copyEntries(ctx context.Context, s *source, cp tlog.Checkpoint, write writeFile) error {
+	return readEntries(ctx, s, cp, func(tile tlog.Tile, bundle []byte, entries [][]byte) error {
+		if tile.Width < tlog.TileWidth {
+			return write(edgeFile, append(binary.BigEndian.AppendUint64(nil, tile.Index), bundle...))
+		}
+		compressed, err := tilestore.Compress(entries)
+		if err != nil {
+			return err
+		}
+		return write(bundleFile(tile), compressed)
+	})
+}
+
+// A bundleFunc gets a bundle of entries, both whole and split.
+type bundleFunc func(tile tlog.Tile, bundle []byte, entries [][]byte) error
+
+// readEntries passes the entries below a checkpoint to use, and then checks that they have its root.
+func readEntries(ctx context.Context, s *source, cp tlog.Checkpoint, use bundleFunc) error {
 	var tree tlog.Frontier
 	for index := uint64(0); index*tlog.TileWidth < cp.Size; index++ {
 		tile, _ := tlog.TileAt(tlog.EntriesLevel, index, cp.Size)
@@ -90,13 +110,10 @@ func copyEntries(ctx context.Context, s *source, cp tlog.Checkpoint, write write
 		for _, entry := range entries {
 			tree.Append(tlog.LeafHash(entry))
 		}
-		name := bundleFile(tile)
-		if tile.Width < tlog.TileWidth {
-			name, data = edgeFile, append(binary.BigEndian.AppendUint64(nil, index), data...)
-		} else if data, err = tilestore.Compress(entries); err != nil {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := errors.Join(ctx.Err(), write(name, data)); err != nil {
+		if err := use(tile, data, entries); err != nil {
 			return err
 		}
 	}
@@ -150,12 +167,4 @@ func writeInto(dir string) writeFile {
 		}
 		return errors.Join(durable.WriteFile(name, data, 0o600), durable.SyncDir(dir))
 	}
-}
-
-// rename renames a directory durably.
-func rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(to))
 }

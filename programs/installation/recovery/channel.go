@@ -13,12 +13,17 @@ package recovery
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"path/filepath"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/policies"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -59,11 +64,48 @@ func (c Channel) rebuild(ctx context.Context, s *source) (*node.Rebuilt, error) 
 	}
 	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Engines: policies.NewEngines(),
 		Genesis: c.Genesis, Log: bootstrap.QuietLog(), ForReplica: c.replica}
-	return node.Rebuild(ctx, cfg, s.note, s.bundles)
+	if err := c.checkSpace(); err != nil {
+		return nil, err
+	}
+	bundles := &whileSpace{channel: c, tiles: s.bundles}
+	rebuilt, err := node.Rebuild(ctx, cfg, s.note, bundles)
+	if full := bundles.full.Load(); err != nil && full != nil {
+		return nil, *full
+	}
+	return rebuilt, err
+}
+
+// checkSpace fails with syscall.ENOSPC if the node's disk is almost full. The index panics if one of its writes fails,
+// so a command must stop before that.
+func (c Channel) checkSpace() error {
+	dir := filepath.Dir(c.Data)
+	if err := daemon.CheckDisk(dir); err != nil {
+		return fmt.Errorf("%s: %w; make room for a second copy of the node's data, and run the command again", dir, err)
+	}
+	return nil
+}
+
+// whileSpace reads tiles until the node's disk is almost full.
+type whileSpace struct {
+	channel Channel
+	tiles   tlog.TileReader
+	full    atomic.Pointer[error]
+}
+
+// ReadTile implements tlog.TileReader.
+func (w *whileSpace) ReadTile(t tlog.Tile) ([]byte, error) {
+	if err := w.channel.checkSpace(); err != nil {
+		w.full.Store(&err)
+		return nil, err
+	}
+	return w.tiles.ReadTile(t)
 }
 
 // StartEmpty creates the node's data directory at genesis, so that the node fetches the whole log. A member's node
 // signs nothing until a quorum has reported what it signed before.
 func (c Channel) StartEmpty() error {
+	if err := c.checkSpace(); err != nil {
+		return err
+	}
 	return bootstrap.InitData(c.Data, c.scratch(), c.Genesis, !c.replica)
 }

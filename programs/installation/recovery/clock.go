@@ -50,10 +50,10 @@ func ResetClock(ctx context.Context, c Channel, governance ledger.Signer, now ti
 	if reset.Signature, err = governance.SignCOSE(reset.Message(c.ID, plan.Start.Header)); err != nil {
 		return nil, fmt.Errorf("signing the clock reset: %w", err)
 	}
-	if err := errors.Join(s.best.Seal(plan.Log, reset), s.removeMisdatedResponders(now)); err != nil {
+	if err := s.best.Seal(plan.Log, reset); err != nil {
 		return nil, err
 	}
-	previous, err := s.install("clock-reset")
+	previous, err := s.install("clock-reset", now)
 	return &ClockReset{Entries: plan.Size, Log: plan.Log, Misdated: misdated, Previous: previous}, err
 }
 
@@ -120,13 +120,14 @@ func resetOf(p *ledger.Plan, tx *ledger.Parsed) (*ledger.ClockReset, error) {
 
 // removeMisdatedResponders removes the OCSP responder certificates that a CA has signed after now. The node would
 // otherwise refuse their replacements, which expire sooner.
-func (s *Survey) removeMisdatedResponders(now time.Time) (err error) {
-	names, _ := fs.Glob(s.own.files, layout.Delegations+"/*") // The pattern is valid.
+func removeMisdatedResponders(data string, now time.Time) (err error) {
+	files := os.DirFS(data)
+	names, _ := fs.Glob(files, layout.Delegations+"/*") // The pattern is valid.
 	for _, name := range names {
-		raw, _ := readFile(s.own.files, name, layout.MaxDelegation) // The node ignores a damaged file.
+		raw, _ := readFile(files, name, layout.MaxDelegation) // The node ignores a damaged file.
 		if _, cert, bad := layout.ParseDelegation(name, raw); bad == nil &&
 			cert.NotBefore.Add(responders.Backdate).After(now) {
-			err = errors.Join(err, os.Remove(filepath.Join(s.channel.Data, name)))
+			err = errors.Join(err, os.Remove(filepath.Join(data, name)))
 		}
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
-	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -140,14 +140,11 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 	if err != nil {
 		return "", err
 	}
-	if err := s.removeMisdatedResponders(now); err != nil {
-		return "", err
-	}
 	log := f.Plan().Log
 	if err := s.best.Seal(log, reset); err != nil {
 		return "", err
 	}
-	return s.install(fmt.Sprintf("log-%d", log))
+	return s.install(fmt.Sprintf("log-%d", log), now)
 }
 
 // Rejoin replaces the node's data directory with the surveyed copy. A member's node then signs nothing until a quorum
@@ -158,12 +155,16 @@ func (s *Survey) Rejoin() (previous string, err error) {
 			return "", err
 		}
 	}
-	return s.install("restore")
+	return s.install("restore", time.Time{})
 }
 
 // install makes the scratch directory the data directory. It keeps the previous one under a name that has the event.
-func (s *Survey) install(event string) (previous string, err error) {
+// Unless now is zero, it leaves out the responder certificates that are dated later.
+func (s *Survey) install(event string, now time.Time) (previous string, err error) {
 	c := s.channel
+	if err := disk.CheckReplaceable(c.Data); err != nil {
+		return "", err
+	}
 	err = s.best.Close()
 	if i := slices.IndexFunc(s.sources, func(x *source) bool { return x.name == c.OwnBackup }); i >= 0 {
 		err = errors.Join(err, copyFiles(s.sources[i].files, keptFiles, writeInto(c.scratch())))
@@ -172,13 +173,19 @@ func (s *Survey) install(event string) (previous string, err error) {
 	if err := errors.Join(err, copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
 		return "", err
 	}
-	if bootstrap.RemoveIfEmpty(c.Data) != nil {
-		previous = AsideName(c.Data, event)
-		if err := os.Rename(c.Data, previous); err != nil {
+	if !now.IsZero() {
+		if err := removeMisdatedResponders(c.scratch(), now); err != nil {
 			return "", err
 		}
 	}
-	return previous, rename(c.scratch(), c.Data)
+	s.building = false // Until the swap is settled, the scratch directory shows how far it has come.
+	previous, err = c.swap(event)
+	if err == nil {
+		return previous, nil
+	}
+	unsettled := c.settleSwap()
+	s.building = unsettled == nil
+	return "", errors.Join(err, unsettled)
 }
 
 // AsideMark is part of every name that AsideName returns.

@@ -20,6 +20,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -71,8 +73,8 @@ func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err
 		return nil, err
 	}
 	if s.from == s.own.name { // Validation takes the first entries from the genesis block, and misses damage to them.
-		discard := func(string, []byte) error { return nil }
-		s.own.sound = s.own.sound && copyEntries(ctx, s.own, checkpointOf(s.own.note), discard) == nil
+		discard := func(tlog.Tile, []byte, [][]byte) error { return nil }
+		s.own.sound = s.own.sound && readEntries(ctx, s.own, checkpointOf(s.own.note), discard) == nil
 	}
 	if err := s.lookForLaterSets(ctx); err != nil {
 		return nil, err
@@ -158,6 +160,15 @@ func (s *Survey) announcements() (all []ledger.Announcement) {
 
 // open locks the member's own directory and opens all sources.
 func (s *Survey) open(ctx context.Context, names []string) error {
+	if err := disk.CheckTarget(s.channel.Data); err != nil {
+		return err
+	}
+	if err := disk.CheckReplaceable(s.channel.scratch()); err != nil {
+		return err
+	}
+	if err := s.channel.settleSwap(); err != nil {
+		return err
+	}
 	own, err := openDirectory(s.channel.Data)
 	if err != nil {
 		return err

@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
@@ -232,4 +234,23 @@ func add[In, Out any](api *admin.API, on bool, route admin.Route, do func(contex
 		}
 	}
 	admin.Add(api, route, do)
+}
+
+// CheckFiles checks that the logo in the component's settings can be read. path resolves its name.
+func CheckFiles(settings json.RawMessage, path func(string) string) error {
+	if settings == nil {
+		return nil
+	}
+	var s Settings
+	if err := json.Unmarshal(settings, &s); err != nil {
+		return fmt.Errorf("the component login: %w", err)
+	}
+	if s.Brand.Logo == "" {
+		return nil
+	}
+	logo, err := os.Open(path(s.Brand.Logo))
+	if err != nil {
+		return err
+	}
+	return logo.Close()
 }

@@ -1,5 +1,7 @@
 # This file starts each script in this directory. It bootstraps four members, and needs 16 free addresses in $ADDRESSES.
+# $MEMBERS may leave the last one out.
 set -Eeuo pipefail
+: "${MEMBERS:=a b c d}"
 read -ra ADDRESS <<<"$ADDRESSES"
 declare -A PID URL=([a]=http://${ADDRESS[0]} [b]=http://${ADDRESS[1]} [c]=http://${ADDRESS[2]} [d]=http://${ADDRESS[3]})
 trap 'echo "FAILED: $BASH_COMMAND"' ERR
@@ -48,8 +50,8 @@ revoke() { quorate cert revoke --signer q/orgs/acme/admin-1.key "$1/cert.pem"; }
 
 # clean stops the nodes, and checks that their directories are intact and hold no evidence of misbehaviour.
 clean() {
-	crash a b c d
-	for m in a b c d; do
+	crash $MEMBERS
+	for m in $MEMBERS; do
 		quorate node check "$(config $m)"
 		[ -z "$(find "q/members/ca-$m/state/node/data" -path '*/evidence/*')" ]
 	done
@@ -61,7 +63,7 @@ member() {
 }
 cat >genesis.json <<END
 {"consortium": "cells.example", "channel": "main", "standard_contracts": true, "organisations": [
-  $(member a 0), $(member b 1), $(member c 2), $(member d 3),
+  $(member a 0), $(member b 1), $(member c 2), $([[ $MEMBERS != *d ]] || echo "$(member d 3),")
   {"name": "acme", "legal_name": "Acme", "roles": ["vendor"], "admins": 1, "admins_needed": 1, "profiles": ["small-cell"],
    "quota_day": 100, "quota_total": 100, "serial_prefixes": ["ACME-"], "dns_suffixes": ["acme.example"], "line_keys": 1},
   {"name": "op", "legal_name": "Op", "roles": ["operator"], "admins": 1, "admins_needed": 1, "profiles": ["server"],
@@ -69,6 +71,6 @@ cat >genesis.json <<END
 END
 quorate up --create-only --dir q --genesis genesis.json
 export QUORATE_POLICY=$PWD/q/policy QUORATE_NODE=${URL[a]},${URL[b]},${URL[c]},${URL[d]}
-start a b c d
-ready a b c d
+start $MEMBERS
+ready $MEMBERS
 

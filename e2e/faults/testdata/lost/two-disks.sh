@@ -14,6 +14,15 @@ refuses 'Not revoked yet' revoke_late --wait 1s
 
 # The ordinary recovery of one member cannot succeed, and leaves a directory that the plan replaces.
 quorate restore "$(config c)"
+quorate restore "$(config d)"
+crash b
+start c d
+for m in a c d; do await says 'quorate node continue plan' curl -s "${URL[$m]}/readyz"; done
+start b
+await says '"readable": true' curl -s "${URL[b]}/readyz"
+for m in a b c d; do await says 'quorate node continue plan' curl -s "${URL[$m]}/readyz"; done
+lose c d
+quorate restore "$(config c)"
 refuses 'stop this member.s node first' quorate node continue plan "$(config a)" "${QUORUM[@]}" main.plan
 
 # A plan from a stale backup is refused by a member, or with a source, that knows more.
