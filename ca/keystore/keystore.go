@@ -108,6 +108,11 @@ func Open(name string) (crypto.Signer, error) {
 	return ca.ReadEncryptedSigner(path, func() ([]byte, error) { return passphrase(name, path) })
 }
 
+// OpenFile is like [Open] for the path of a file that holds the key itself. It never loads a module.
+func OpenFile(path string) (crypto.Signer, error) {
+	return ca.ReadEncryptedSigner(path, func() ([]byte, error) { return passphrase(path, path) })
+}
+
 // Create generates a key and stores it, in a file with mode 0600 or inside a token. RSA keys have 3072 bits. A PKCS#11
 // URI needs both id and object. If the key exists, the error wraps fs.ErrExist and the key is left alone.
 func Create(name string, kind profile.KeyKind) (crypto.Signer, error) {

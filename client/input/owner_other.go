@@ -4,4 +4,6 @@ package input
 
 import "os"
 
-func giveTo(string, os.FileInfo) (owner, group bool) { return false, false }
+func giveTo(*os.File, os.FileInfo) (owner, group bool) { return false, false }
+
+func misleadsRoot(os.FileInfo) bool { return false }

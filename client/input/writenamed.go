@@ -2,7 +2,6 @@ package input
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -39,26 +38,56 @@ func WriteNamed(path string, data []byte) error {
 }
 
 // WriteThrough atomically replaces a public file with the output of fill. It keeps the file's mode and owner where it
-// can, and follows a symbolic link. It writes directly to a device or a pipe.
+// can, and follows a symbolic link. Root follows no link of another user. It writes directly to a device or a pipe.
 func WriteThrough(path string, fill func(io.Writer) error) error {
-	info, err := os.Stat(path)
+	info, err := os.Lstat(path)
+	isLink := err == nil && info.Mode()&os.ModeSymlink != 0
+	if isLink && misleadsRoot(info) {
+		return fmt.Errorf("%s is another user's link, which root does not follow; run the command as that user", path)
+	}
+	if isLink {
+		info, err = os.Stat(path)
+	}
 	switch {
 	case err != nil || info.IsDir(): // The file is new, or Write will report the problem.
 		return durable.Write(path, 0o666, fill)
 	case !info.Mode().IsRegular():
-		f, err := os.OpenFile(path, os.O_WRONLY, 0)
-		if err != nil {
+		return writeDevice(path, info, fill)
+	}
+	if isLink {
+		if path, err = filepath.EvalSymlinks(path); err != nil {
 			return err
 		}
-		return errors.Join(fill(f), f.Close())
 	}
-	if path, err = filepath.EvalSymlinks(path); err != nil {
+	return durable.Write(path, 0o666, func(w io.Writer) error {
+		if err := fill(w); err != nil {
+			return err
+		}
+		return inherit(w.(*os.File), info)
+	})
+}
+
+// writeDevice writes to the device or the pipe that info describes.
+func writeDevice(path string, info os.FileInfo, fill func(io.Writer) error) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
 		return err
 	}
-	if err := durable.Write(path, 0o666, fill); err != nil {
+	defer f.Close()
+	opened, err := f.Stat()
+	if err != nil {
 		return err
 	}
-	owner, group := giveTo(path, info)
+	if opened.Mode().Type() != info.Mode().Type() {
+		return fmt.Errorf("another program has just replaced %s; choose another file", path)
+	}
+	return fill(f)
+}
+
+// inherit gives a new file the owner and the mode of the one that it replaces. It does not use the file's path, at
+// which the directory's owner could have put a link by now.
+func inherit(f *os.File, info os.FileInfo) error {
+	owner, group := giveTo(f, info)
 	if !owner {
 		return nil // Keep the default mode, so that the previous owner can usually still read the file.
 	}
@@ -66,7 +95,7 @@ func WriteThrough(path string, fill func(io.Writer) error) error {
 	if !group { // The file has a different group now, which gets only the rights that everyone has.
 		mode = mode&^0o070 | mode&0o007<<3
 	}
-	return os.Chmod(path, mode)
+	return f.Chmod(mode)
 }
 
 // WriteEach calls [WriteNamed] for each path that is not empty.
@@ -77,4 +106,14 @@ func WriteEach(files map[string][]byte) (err error) {
 		}
 	}
 	return err
+}
+
+// RemoveEmpty removes a file if it is empty. A command that is killed or finds the disk full can leave such a file,
+// which must not make the next run refuse the name.
+func RemoveEmpty(path string) error {
+	info, err := os.Lstat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Size() > 0 {
+		return nil // Creating the file reports any obstacle.
+	}
+	return os.Remove(path)
 }

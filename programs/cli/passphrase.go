@@ -102,6 +102,9 @@ func PassphraseFor(cmd *cobra.Command, name string, related ...string) ([]byte, 
 // EnsureKey opens a key by its path or KMS URI. If there is none, it generates a P-256 key, which gets the passphrase
 // from [PassphraseFor].
 func EnsureKey(cmd *cobra.Command, name string, related ...string) (crypto.Signer, error) {
+	if err := input.RemoveEmpty(name); err != nil {
+		return nil, err
+	}
 	key, openErr := keystore.Open(name)
 	if openErr == nil {
 		return key, nil

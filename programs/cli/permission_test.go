@@ -10,6 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
 )
@@ -64,5 +67,37 @@ func TestAsOwner(t *testing.T) {
 	}
 	if err := write("link/new.key"); !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
 		t.Errorf("writing through the link gives %v, and the process runs as %d afterwards", err, os.Geteuid())
+	}
+}
+
+func TestRefuseRoot(t *testing.T) {
+	paths := []string{"", "above", "above/corp", "above/corp/state", "via", "via/link", "disk", "disk/node"}
+	for _, owned := range paths {
+		top := t.TempDir()
+		for _, dir := range []string{"above/corp", "via", "disk/node"} {
+			testkit.Check(t, os.MkdirAll(filepath.Join(top, dir), 0o700))
+		}
+		testkit.Check(t, os.Symlink("../../via/link", filepath.Join(top, "above/corp/state")))
+		testkit.Check(t, os.Symlink(filepath.Join(top, "disk"), filepath.Join(top, "via/link")))
+		if owned != "" && os.Lchown(filepath.Join(top, owned), 4242, 4242) != nil {
+			t.Skip("only root can give a directory away")
+		}
+		err := cli.RefuseRoot(&cobra.Command{Use: "quorate"}, filepath.Join(top, "above/corp"))
+		if (err != nil) != (owned != "") {
+			t.Errorf("another user owns %q: got %v", owned, err)
+		}
+	}
+}
+
+func TestRootFollowsNoForeignLink(t *testing.T) {
+	target, link := filepath.Join(t.TempDir(), "passwd"), filepath.Join(t.TempDir(), "out")
+	testkit.Check(t, os.WriteFile(target, nil, 0o600))
+	testkit.Check(t, os.Symlink(target, link))
+	if os.Lchown(link, 4242, 4242) != nil {
+		t.Skip("only root can give a link away")
+	}
+	err := input.WriteNamed(link, []byte("output"))
+	if got := testkit.Must(os.ReadFile(target)); err == nil || len(got) > 0 {
+		t.Errorf("got %v, and the link's target has %q", err, got)
 	}
 }

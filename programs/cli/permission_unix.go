@@ -23,14 +23,11 @@ func ownerOf(info fs.FileInfo) (uid, gid int, known bool) {
 // that a command under sudo adds. A daemon that has been taken over also cannot lead root to other files with links.
 // The change applies to all goroutines.
 func AsOwner(dir string, work func() error) error {
-	info, err := os.Stat(dir)
-	if err != nil {
-		return err
-	}
-	uid, gid, _ := ownerOf(info)
-	if os.Geteuid() != 0 || uid == 0 {
+	dir, info := OtherOwner(dir)
+	if info == nil {
 		return work()
 	}
+	uid, gid, _ := ownerOf(info)
 	ownGID := os.Getegid()
 	if err := errors.Join(syscall.Setgroups(nil), syscall.Setegid(gid), syscall.Seteuid(uid)); err != nil {
 		return fmt.Errorf("becoming %s, who owns %s: %w", userName(uid), dir, err)

@@ -36,6 +36,9 @@ func renameInExamples(cmd *cobra.Command, rename *strings.Replacer) {
 func setUpRoot(root *cobra.Command) {
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := refuseRootByConfig(cmd); err != nil {
+			return err
+		}
 		if err := applyDefaults(cmd); err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
@@ -30,7 +31,7 @@ const (
 
 // CreateConfig describes the folder of an organisation that starts alone.
 type CreateConfig struct {
-	// Dir is the folder. It must be empty or absent.
+	// Dir is the folder. It must be absent, or have only empty mount points.
 	Dir string
 	// DNS is the organisation's domain. It becomes its DNS namespace, and the name of the consortium.
 	DNS string
@@ -92,7 +93,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 			return nil, err
 		}
 	}
-	stage, err := Stage(cfg.Dir)
+	stage, err := Stage(cfg.Dir, cfg.Passphrase)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +111,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 			return nil, err
 		}
 	}
-	if err := cmp.Or(stage.Protect(cfg.Passphrase), ctx.Err()); err != nil {
+	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	if err := stage.Commit(c.File); err != nil {
@@ -179,7 +180,11 @@ func validName(name string) bool {
 
 // createNode writes the organisation's keys, the genesis block, the trust policy and the node's data. It sets c.File.
 func (c *Created) createNode(dir string) error {
-	keys, now := in(dir, NodeKeysDir), time.Now()
+	// All keys start with the offline ones, so that those never touch the node's disk.
+	keys, now := in(dir, OfflineDir+"/keys"), time.Now()
+	if err := os.Mkdir(keys, 0o700); err != nil {
+		return err
+	}
 	block, err := bootstrap.SoleGenesis(bootstrap.Sole{
 		Name:         c.Organisation,
 		DNS:          c.DNS,
@@ -215,6 +220,15 @@ func (c *Created) createNode(dir string) error {
 		if err := moveKey(filepath.Join(keys, name), in(dir, path)); err != nil {
 			return err
 		}
+	}
+	if err := os.Remove(in(dir, NodeKeysDir)); err != nil {
+		return err
+	}
+	if err := disk.Copy(keys, in(dir, NodeKeysDir)); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(keys); err != nil {
+		return err
 	}
 	return errors.Join(
 		bootstrap.ReplaceFile(in(dir, GenesisFile), block),

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // corp describes an operator in a new directory, on free ports.
@@ -96,10 +97,10 @@ func TestStage(t *testing.T) {
 	dir := t.TempDir()
 	testkit.Check(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
 	testkit.Check(t, os.MkdirAll(filepath.Join(dir, ".staging", "new", "left-by-a-crash"), 0o700))
-	stage := testkit.Must(installation.Stage(dir))
+	stage := testkit.Must(installation.Stage(dir, nil))
 	refused := func(want string) {
 		t.Helper()
-		if _, err := installation.Stage(dir); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := installation.Stage(dir, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -111,7 +112,23 @@ func TestStage(t *testing.T) {
 		t.Errorf("the folder has %s", got)
 	}
 	testkit.Check(t, os.Remove(filepath.Join(dir, installation.ConfigName)))
-	refused("it has offline")
+	refused("it has state/node/keys")
+}
+
+// TestStageWithPassphrase checks that no plain key reaches the disk for offline keys.
+func TestStageWithPassphrase(t *testing.T) {
+	dir, stick := t.TempDir(), t.TempDir()
+	testkit.Check(t, os.Symlink(stick, filepath.Join(dir, installation.OfflineDir)))
+	stage := testkit.Must(installation.Stage(dir, []byte("a long passphrase")))
+	testkit.Must(operator.EnsureKey(filepath.Join(stage.Dir, installation.AdminKey)))
+	if got := namesIn(stick); got != "" {
+		t.Errorf("before the keys are encrypted, the stick has %s", got)
+	}
+	testkit.Check(t, stage.Commit(nil))
+	key := testkit.Must(os.ReadFile(filepath.Join(stick, "admin.key")))
+	if !strings.Contains(string(key), "ENCRYPTED") || namesIn(stick) != "admin.key" {
+		t.Errorf("the stick has %s, and the key begins with %.30s", namesIn(stick), key)
+	}
 }
 
 func TestChoosePort(t *testing.T) {

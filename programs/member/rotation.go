@@ -41,7 +41,9 @@ const UnopenedName = "unopened"
 func AddNextKeys(
 	ctx context.Context, dir string, wait time.Duration, generate func(name, old string, purpose uint64) error,
 ) (_ map[uint64][]byte, err error) {
-	next, err := os.MkdirTemp(dir, bootstrap.NextKeysPattern)
+	// The node sees the keys only once all are whole. A file that it cannot open would stop every later rotation.
+	const prefix, suffix = ".", ".tmp"
+	next, err := os.MkdirTemp(dir, prefix+bootstrap.NextKeysPattern+suffix)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +62,15 @@ func AddNextKeys(
 		if public[purpose], err = input.ReadPublic(publicFile(path)); err != nil {
 			return nil, err
 		}
-		if err := fillIn(old, path); err != nil {
+	}
+	whole := filepath.Join(dir, strings.TrimSuffix(strings.TrimPrefix(filepath.Base(next), prefix), suffix))
+	if err := os.Rename(next, whole); err != nil {
+		return nil, err
+	}
+	next = whole
+	for _, purpose := range nodePurposes {
+		file := bootstrap.MemberKeys[purpose]
+		if err := fillIn(filepath.Join(dir, file), filepath.Join(next, file)); err != nil {
 			return nil, err
 		}
 	}
@@ -94,7 +104,7 @@ func fillIn(old, next string) error {
 	if err != nil {
 		return err
 	}
-	return durable.Create(old, data, 0o600)
+	return durable.WriteFile(old, data, 0o600)
 }
 
 // A keyDirectory has the keys that a node has opened. It is safe for concurrent use.

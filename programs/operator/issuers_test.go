@@ -130,7 +130,8 @@ func TestRotationWithTwoInstances(t *testing.T) {
 	if code := call("add", add); code != reason.Accepted {
 		t.Fatal(code)
 	}
-	testkit.Check(t, operator.RegisterIssuer(ctx, &first, chain[0], testkit.Must(keystore.Open(first.Path(add.Key))),
+	testkit.Check(t, operator.RegisterIssuer(ctx, testkit.Must(operator.OpenLedger(ctx, &first)), &first, chain[0],
+		testkit.Must(keystore.Open(first.Path(add.Key))),
 		operator.Admins{Keys: n.Admins(t, op.Name)}))
 	change := issuers.IssuerChange{ID: ca.ID(chain[0])}
 	if code := call("default", change); code != reason.IssuerNotReady {
@@ -174,7 +175,8 @@ func TestExpiredIssuer(t *testing.T) {
 	testkit.Check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/add", issuers.NewIssuer{
 		Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "ca-2.key",
 	}, nil))
-	testkit.Check(t, operator.RegisterIssuer(ctx, &cfg, chain[0], testkit.Must(keystore.Open(cfg.Path("ca-2.key"))),
+	testkit.Check(t, operator.RegisterIssuer(ctx, testkit.Must(operator.OpenLedger(ctx, &cfg)), &cfg, chain[0],
+		testkit.Must(keystore.Open(cfg.Path("ca-2.key"))),
 		operator.Admins{Keys: n.Admins(t, op.Name)}))
 	testkit.Check(t,
 		op.Admin.Call(ctx, "POST", "/admin/issuers/default", issuers.IssuerChange{ID: ca.ID(chain[0])}, nil))

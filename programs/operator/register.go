@@ -163,17 +163,25 @@ func (r *registrar) checkAdmins(ctx context.Context) error {
 	return reason.New(reason.NotAuthorised, "%s %s", offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), hint)
 }
 
-// RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's domains, unless
-// that is done.
-func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins Admins) error {
+// OpenLedger returns a client with the service's nodes and its current trust policy. It may renew that policy in the
+// service's state directory.
+func OpenLedger(ctx context.Context, cfg *Config) (*client.Client, error) {
 	policy, err := openPolicy(cfg, nil, time.Now, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := policy.CheckExpiry(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	r, err := registrarAt(ctx, policy.Client(), cfg.Organisation.Name, admins, time.Now)
+	return policy.Client(), nil
+}
+
+// RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's domains, unless
+// that is done.
+func RegisterIssuer(
+	ctx context.Context, c *client.Client, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins Admins,
+) error {
+	r, err := registrarAt(ctx, c, cfg.Organisation.Name, admins, time.Now)
 	if err != nil {
 		return err
 	}

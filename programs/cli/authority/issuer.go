@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -193,6 +194,7 @@ sign".`,
 	f.StringVar(&config, "config", "", "the service's configuration file")
 	f.StringVar(&key, "key", "", "key of the issuing CA, as a file or a KMS URI")
 	f.StringVar(&chainFile, "chain", "", "PEM file with the issuing CA, followed by its issuers up to the root")
+	cli.AllowRoot(cmd) // Only root may be able to read both the folder and the signer's key.
 	admins.AddSigning(cmd)
 	cli.Require(cmd, "config", "key", "chain")
 	return cli.AdminCommand(cmd,
@@ -201,15 +203,15 @@ sign".`,
 			if err != nil {
 				return info, err
 			}
-			cfg, err := installation.ReadService(config)
+			cfg, c, err := openService(ctx, config)
 			if err != nil {
-				return info, input.Usage(err)
+				return info, err
 			}
 			chain, err := input.ReadChain(chainFile)
 			if err != nil {
 				return info, err
 			}
-			signer, err := keystore.Open(key)
+			signer, err := openIssuerKey(key)
 			if err == nil {
 				err = operator.CheckIssuer(cfg, chain, signer, time.Now)
 			}
@@ -223,11 +225,40 @@ sign".`,
 			if err := api.Call(ctx, http.MethodPost, "/admin/issuers/add", in, &info); err != nil {
 				return info, err
 			}
-			if err := operator.RegisterIssuer(ctx, cfg, chain[0], signer, signers); err != nil {
+			if err := operator.RegisterIssuer(ctx, c, cfg, chain[0], signer, signers); err != nil {
 				return info, fmt.Errorf("the service has issuer %s, but the ledger does not yet: %w", info.ID, err)
 			}
 			return info, nil
 		}, showIssuer)
+}
+
+// openService reads a service's configuration and opens its ledger, as the owner of its folder.
+func openService(ctx context.Context, config string) (cfg *operator.Config, c *client.Client, _ error) {
+	err := cli.AsOwner(filepath.Dir(config), func() (err error) {
+		if cfg, err = installation.ReadService(config); err != nil {
+			return input.Usage(err)
+		}
+		c, err = operator.OpenLedger(ctx, cfg)
+		return err
+	})
+	return cfg, c, err
+}
+
+// openIssuerKey opens the key of an issuing CA. If root gets a file in another user's directory, that file must hold
+// the key itself. A reference to a module would let that user choose a library for root to load.
+func openIssuerKey(name string) (key crypto.Signer, _ error) {
+	dir := filepath.Dir(name)
+	if _, other := cli.OtherOwner(dir); other == nil || keystore.IsURI(name) {
+		return keystore.Open(name)
+	}
+	err := cli.AsOwner(dir, func() (err error) {
+		if keystore.Reference(name) != "" {
+			return fmt.Errorf("%s refers to a module or an agent, and another user can change it; give the key's URI as --key", name)
+		}
+		key, err = keystore.OpenFile(name)
+		return err
+	})
+	return key, err
 }
 
 // keyName returns the name under which the instances of a service open a key.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -209,6 +210,9 @@ expired. If the file does not exist, the command writes the root's first CRL.`,
 		"with --revoke-ca: ca-compromise, superseded or cessation-of-operation")
 	valid := cmd.Flags().Duration("valid", authority.RootCRLValidity, "how long the CRL is valid")
 	return offlineCommand(cli.YesFlag(cmd), false, func(root *offlineRoot, args []string) ([]outFile, error) {
+		if err := cli.RefuseRoot(cmd, filepath.Dir(args[0])); err != nil {
+			return nil, err
+		}
 		crlReason, err := input.Named("reason", *why, map[string]int{
 			"ca-compromise":          2,
 			"superseded":             4,
@@ -273,6 +277,9 @@ so before it needs the key. With --force it then creates only the new root, whic
 	cli.Require(cmd, "name")
 	return offlineCommand(cmd, true, func(old *offlineRoot, args []string) ([]outFile, error) {
 		prefix := args[0]
+		if err := cli.RefuseRoot(cmd, filepath.Dir(prefix)); err != nil {
+			return nil, err
+		}
 		if _, err := os.Stat(prefix + ".pem"); err == nil {
 			return nil, fmt.Errorf("%s.pem exists already; choose another prefix", prefix)
 		}

@@ -45,6 +45,7 @@ signed member set to that file. Any member can pass it to quorate gov propose, s
 lost. See docs/guides/member/members.md.`,
 		Example: "  quorate gov member rotate --config partner/quorate.json --signer partner/offline/governance.key",
 	}
+	cli.AllowRoot(cmd) // Only root may be able to read both the folder and the signer's key.
 	signerFlag(cmd)
 	cli.TokenFlag(cmd, &f.token)
 	cmd.Flags().StringVar(&f.config, "config", "", "configuration file of your node")

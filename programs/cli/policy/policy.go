@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -66,6 +67,9 @@ quorate policy fetch.`,
 	cmd.Flags().StringVar(&members, "member-sets", "",
 		"also write the member sets since the old policy to this file, for offline verifiers")
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, _ []string) (*shownPolicy, error) {
+		if err := cli.RefuseRoot(cmd, filepath.Dir(cmp.Or(*out, r.Policy))); err != nil {
+			return nil, err
+		}
 		old, err := input.ReadPolicy(r.Policy) // the file itself, even if the client is for another channel
 		if err != nil {
 			return nil, err
@@ -297,6 +301,9 @@ replacement of a post-quantum policy is always post-quantum.`,
 	cmd.Flags().StringVar(&out, "out", "", "trust policy file to write")
 	cmd.Flags().DurationVar(&valid, "valid", ledger.PolicyLifetime, "how long the new file is valid")
 	return cli.Command(cli.Require(cmd, "node", "out"), func(cmd *cobra.Command, _ []string) (*shownPolicy, error) {
+		if err := cli.RefuseRoot(cmd, filepath.Dir(out)); err != nil {
+			return nil, err
+		}
 		fingerprint, by, err := trustpolicy.ExpectedFingerprint("", confirmed)
 		if err != nil {
 			return nil, input.Usage(err)

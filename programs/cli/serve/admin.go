@@ -66,6 +66,9 @@ func createAdminFile(path string, obtain func() (admin.File, error)) error {
 	if err := cli.Needs(map[string]string{"out": path}); err != nil {
 		return err
 	}
+	if err := input.RemoveEmpty(path); err != nil {
+		return err
+	}
 	if err := input.WritePrivate(path, nil); err != nil {
 		return err
 	}

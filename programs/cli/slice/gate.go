@@ -27,6 +27,7 @@ addresses when it accepts connections. It reads its certificate, its key and "pa
 docs/guides/operator/slicing.md has an example of the configuration.`,
 		Example: "  quorate slice gate --config /etc/quorate/slice-gate.json",
 	}
+	cli.AllowRoot(cmd)
 	cli.RunDaemon(cmd, gate.ReadConfig, runGate)
 	return cmd
 }

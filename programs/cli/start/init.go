@@ -24,9 +24,11 @@ func NewInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init DIR --dns SUFFIX --host NAME [--vendor [--operator]]",
 		Short: "Set up Quorate for one organisation",
-		Long: `Create everything that one organisation needs in DIR, which must be empty or absent, and print the
-next commands. An operator gets a CA with ACME, CMP, EST, SCEP, OCSP and login. A vendor gets a line key with which
-it publishes its devices. At a terminal, the command asks for what is missing.
+		Long: `Create everything that one organisation needs in DIR, and print the next commands.
+An operator gets a CA with ACME, CMP, EST, SCEP, OCSP and login. A vendor gets a line key with which it publishes its
+devices. At a terminal, the command asks for what is missing.
+
+DIR must be empty or absent, apart from empty disks that you have mounted or linked at state, state/node and offline.
 
 Every certificate names --host for OCSP and CRLs, so choose a name that will last. A CA's log stays closed to other
 machines. With --vendor alone, --host opens the log, so that customers can ask for a device's status.
@@ -98,7 +100,7 @@ func askDirectory(cmd *cobra.Command, cfg *installation.CreateConfig) error {
 	if cfg.Dir == "" {
 		return input.Usage(errors.New("the directory is missing; see quorate init --help"))
 	}
-	return nil
+	return cli.RefuseRoot(cmd, cfg.Dir)
 }
 
 // askMissing asks for the required names at a terminal, and returns a usage error if one is still missing.

@@ -133,6 +133,9 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	if j.dir == "" {
 		return nil, input.Usage(errors.New("the directory is missing; see quorate join --help"))
 	}
+	if err := cli.RefuseRoot(cmd, j.dir); err != nil {
+		return nil, err
+	}
 	if j.replica {
 		return j.createReplica()
 	}

@@ -68,6 +68,9 @@ can give up until copy begins. After a crash or an error, run the command again.
 }
 
 func (u *uniteFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error) {
+	if err := cli.RefuseRoot(cmd, args[0]); err != nil {
+		return nil, err
+	}
 	u.dir = args[0]
 	keys, err := u.openKeys()
 	if err != nil {

@@ -229,7 +229,7 @@ func (l *launcher) create(ctx context.Context, org client.Organisation, dir stri
 	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
 		return err
 	}
-	stage, err := installation.Stage(dir)
+	stage, err := installation.Stage(dir, nil)
 	if err != nil {
 		return err
 	}

@@ -126,7 +126,7 @@ func Create(ctx context.Context, cfg Config) (*Created, error) {
 
 // create creates the folder for c.Application.
 func (c *creation) create() (_ *Created, err error) {
-	stage, err := installation.Stage(c.Dir)
+	stage, err := installation.Stage(c.Dir, c.Passphrase)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,10 @@ func (c *creation) create() (_ *Created, err error) {
 			return nil, err
 		}
 	}
-	if err := cmp.Or(c.addService(stage), stage.Protect(c.Passphrase), c.ctx.Err()); err != nil {
+	if err := c.addService(stage); err != nil {
+		return nil, err
+	}
+	if err := c.ctx.Err(); err != nil {
 		return nil, err
 	}
 	if err := stage.Commit(c.File); err != nil {

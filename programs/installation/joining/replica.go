@@ -23,7 +23,7 @@ func CreateReplica(ctx context.Context, cfg Config, at installation.Addresses) (
 	if at.Port, err = installation.ChoosePort(at.Port); err != nil {
 		return nil, err
 	}
-	stage, err := installation.Stage(cfg.Dir)
+	stage, err := installation.Stage(cfg.Dir, nil)
 	if err != nil {
 		return nil, err
 	}

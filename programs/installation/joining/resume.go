@@ -74,7 +74,11 @@ type Status struct {
 
 // Exists reports whether dir is a folder that [Create] has made. It fails if it cannot tell.
 func Exists(dir string) (bool, error) {
-	_, err := os.Stat(in(dir, recordFile))
+	half, err := installation.HalfCreated(dir)
+	if err != nil || half {
+		return false, err
+	}
+	_, err = os.Stat(in(dir, recordFile))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return false, nil
 	}
@@ -84,6 +88,10 @@ func Exists(dir string) (bool, error) {
 // Moved reports whether dir is what remains of a member's folder from [Create] after its configuration and its state
 // have moved elsewhere. A founder's folder has a root certificate and no application.
 func Moved(dir string) (bool, error) {
+	half, err := installation.HalfCreated(dir)
+	if err != nil || half {
+		return false, err
+	}
 	names, err := disk.Children(dir)
 	if err != nil {
 		return false, err
