@@ -288,7 +288,8 @@ func TestPostgreSQL(t *testing.T) {
 	t.Parallel()
 	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	defer db.Close()
-	for _, test := range []func(*testing.T, *world){testKeys, testConsents, testSuspendAndErase, testUnitingKeepsRecords} {
+	tests := []func(*testing.T, *world){testKeys, testConsents, testSuspendAndErase, testUnitingKeepsRecords}
+	for _, test := range tests {
 		testkit.Must(db.Exec(`DELETE FROM persons`))
 		test(t, newWorldOn(t, db))
 	}
