@@ -61,6 +61,7 @@ func TestDamagedFolders(t *testing.T) {
 	f := newFixture(t)
 	other := createFixture(t)
 	sample := regexp.MustCompile(`(ca|secret|service|block)\.key$|node/genesis|responder.pem|chain.pem`)
+	all := testtier.Long() && !testing.Short()
 	var names []string
 	err := fs.WalkDir(os.DirFS(f.cfg.Dir), ".", func(name string, e fs.DirEntry, err error) error {
 		switch e.Name() {
@@ -69,14 +70,14 @@ func TestDamagedFolders(t *testing.T) {
 		case installation.ConfigName:
 			return err
 		}
-		if !e.IsDir() && (testtier.Long() || sample.MatchString(name)) {
+		if !e.IsDir() && (all || sample.MatchString(name)) {
 			names = append(names, name)
 		}
 		return err
 	})
 	testkit.Check(t, err)
 	kinds := []string{"whole"}
-	if testtier.Long() {
+	if all {
 		kinds = append(kinds, "node", "service", "replica")
 	}
 	whole := testkit.Must(installation.ReadFile(f.config))
@@ -85,7 +86,7 @@ func TestDamagedFolders(t *testing.T) {
 		testkit.Must(Write(t.Context(), f.config, filepath.Join(t.TempDir(), "intact.zip"), time.Now()))
 		for _, name := range names {
 			for _, how := range []string{"missing", "empty", "truncated", "foreign", "dangling"} {
-				if !testtier.Long() && strings.HasSuffix(name, "responder.pem") && how != "empty" {
+				if !all && strings.HasSuffix(name, "responder.pem") && how != "empty" {
 					continue
 				}
 				t.Run(kind+"/"+strings.ReplaceAll(name, "/", "_")+"/"+how, func(t *testing.T) {

@@ -1,8 +1,8 @@
 // Package disk changes the directories of a folder, each of which may be on a disk of its own.
 //
 // The directories state, state/node and offline may each be a mount or a symbolic link. So no command renames or
-// deletes them, or renames a file from one into another. A command uses [Copy] to get a file to another of them, and
-// [Replace] or [Clear] to change all that is in one. Before it replaces any other path, it calls [CheckReplaceable].
+// deletes them, or renames a file from one into another. A command uses [Copy] to get a file to another of them.
+// Before it replaces any other path, it calls [CheckReplaceable].
 package disk
 
 import (
@@ -63,16 +63,7 @@ func CheckTarget(path string) error {
 	return input.Usage(fmt.Errorf("%s is a link to %s, which does not exist; mount its disk, create it, or remove the link", path, target))
 }
 
-// IsLinkOrMount reports whether a path is a symbolic link or a mount point, also that of a bind mount. An absent path
-// is neither.
-func IsLinkOrMount(path string) (bool, error) {
-	mounts, err := mountPoints()
-	if err != nil {
-		return false, err
-	}
-	return isLinkOrMount(path, mounts)
-}
-
+// isLinkOrMount reports whether a path is a symbolic link or a mount point. mounts is the result of mountPoints.
 func isLinkOrMount(path string, mounts map[string]bool) (bool, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {

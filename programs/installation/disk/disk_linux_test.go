@@ -67,28 +67,13 @@ func place(t *testing.T, kind string) string {
 func TestLayouts(t *testing.T) {
 	source := t.TempDir()
 	fill(t, source, "a keys/new")
-	afterCrash := []string{
-		"keys/old z",
-		"keys/old z .replace-copied.tmp/half",
-		"z .replace-copied/a .replace-copied/keys/new",
-		"a .replace-old-erased/keys/new",
-		"a keys/new",
-	}
 	for _, kind := range []string{"plain", "link", "mount", "bind"} {
 		t.Run(kind, func(t *testing.T) {
 			dir := place(t, kind)
-			fill(t, dir, "lost+found/1")
-			for _, files := range afterCrash {
-				fill(t, dir, files)
-				must(t, Replace(dir, source))
-				wantTree(t, dir, "a keys keys/new lost+found lost+found/1")
-				must(t, Clear(dir))
-				wantTree(t, dir, "lost+found lost+found/1")
-			}
+			fill(t, dir, "lost+found/1 copy.tmp/from-a-crash")
+			must(t, Copy(source, filepath.Join(dir, "copy")))
+			wantTree(t, dir, "copy copy/a copy/keys copy/keys/new lost+found lost+found/1")
 			want := kind != "plain"
-			if got, err := IsLinkOrMount(dir); err != nil || got != want {
-				t.Errorf("IsLinkOrMount = %v, %v", got, err)
-			}
 			if err := CheckReplaceable(filepath.Dir(dir)); (err != nil) != want {
 				t.Errorf("CheckReplaceable of the parent = %v", err)
 			}
@@ -97,12 +82,12 @@ func TestLayouts(t *testing.T) {
 	}
 }
 
-func TestReplaceOnFullDisk(t *testing.T) {
+func TestCopyOnFullDisk(t *testing.T) {
 	dir, source := place(t, "mount"), t.TempDir()
 	fill(t, dir, "old")
 	must(t, os.WriteFile(filepath.Join(source, "large"), make([]byte, 1<<20), 0o600))
-	if err := Replace(dir, source); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("Replace = %v", err)
+	if err := Copy(source, filepath.Join(dir, "copy")); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("Copy = %v", err)
 	}
 	wantTree(t, dir, "old")
 }

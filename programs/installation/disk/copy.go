@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/quorate-pki/quorate/internal/durable"
 )
@@ -94,73 +93,4 @@ func Rename(from, to string) error {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(to))
-}
-
-// Clear durably deletes all that is in a directory, except LostAndFound and the names in keep. The directory itself
-// stays, and may be absent.
-func Clear(dir string, keep ...string) error {
-	names, err := Children(dir)
-	if err != nil || len(names) == 0 {
-		return err
-	}
-	for _, name := range names {
-		if slices.Contains(keep, name) {
-			continue
-		}
-		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-			return err
-		}
-	}
-	return durable.SyncDir(dir)
-}
-
-// Replace keeps the new content in a subdirectory, whose name records how far it has come.
-const (
-	copied    = ".replace-copied"     // The new content is complete, and its siblings are old.
-	oldIsGone = ".replace-old-erased" // The siblings are new.
-)
-
-// Replace replaces all that is in dir with a copy of all that is in source. It creates dir if that is absent, and never
-// renames it. It deletes nothing until the copy is complete, so a full disk leaves dir as it was.
-//
-// After a crash, dir may have only a part of the old content or of the new, but never parts of both. Another call
-// finishes the work. So keep source, and let nothing use dir, until you have recorded that Replace has succeeded.
-func Replace(dir, source string) error {
-	names, err := Children(dir)
-	if err != nil {
-		return err
-	}
-	if !slices.Contains(names, copied) && !slices.Contains(names, oldIsGone) {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return err
-		}
-		if err := durable.SyncDir(filepath.Dir(dir)); err != nil {
-			return err
-		}
-		if err := Copy(source, filepath.Join(dir, copied)); err != nil {
-			return err
-		}
-	}
-	staged := filepath.Join(dir, oldIsGone)
-	if !slices.Contains(names, oldIsGone) {
-		if err := Clear(dir, copied); err != nil {
-			return err
-		}
-		if err := Rename(filepath.Join(dir, copied), staged); err != nil {
-			return err
-		}
-	}
-	rest, err := Children(staged)
-	if err != nil {
-		return err
-	}
-	for _, name := range rest {
-		if err := Rename(filepath.Join(staged, name), filepath.Join(dir, name)); err != nil {
-			return err
-		}
-	}
-	if err := os.Remove(staged); err != nil {
-		return err
-	}
-	return durable.SyncDir(dir)
 }
