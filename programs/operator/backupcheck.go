@@ -65,6 +65,7 @@ func (c *Config) checkIssuerKeys(ctx context.Context, now time.Time) error {
 		id, key string
 		chain   []byte
 	}
+	database := cmp.Or(c.SQLite(), "PostgreSQL")
 	var others []issuer
 	err = servicedb.Read(c.databaseSource(), func(db *sql.DB) (err error) {
 		others, err = store.Collect(ctx, db, func(i *issuer) []any { return []any{&i.id, &i.key, &i.chain} },
@@ -73,7 +74,7 @@ func (c *Config) checkIssuerKeys(ctx context.Context, now time.Time) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("reading the issuers in %s: %w", cmp.Or(c.SQLite(), "PostgreSQL"), err)
+		return fmt.Errorf("reading the issuers in %s: %w", database, err)
 	}
 	for _, i := range others {
 		chain, _ := x509.ParseCertificates(i.chain)
@@ -84,7 +85,7 @@ func (c *Config) checkIssuerKeys(ctx context.Context, now time.Time) error {
 			continue
 		}
 		if err := checkKeyOf(chain[0], c.Path(i.key)); err != nil {
-			return fmt.Errorf("the issuer %s, which is not retired: %w", i.id, err)
+			return fmt.Errorf("the issuer %s in %s, which is not retired: %w", i.id, database, err)
 		}
 	}
 	return nil
