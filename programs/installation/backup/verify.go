@@ -58,7 +58,7 @@ func (b *backup) checkPolicy() error {
 	first := ledger.Sum(ledger.Encode(set))
 	otherFounders := policy.Set != nil && policy.Set.Number == set.Number && policy.Set.Hash != first
 	if !policy.Covers(set.Origin(0)) || otherFounders {
-		return fmt.Errorf("%s is the trust policy of another ledger", path)
+		return fmt.Errorf("%s is the trust policy of another ledger than that of %s", path, b.cfg.Node.Genesis)
 	}
 	return nil
 }
