@@ -143,6 +143,9 @@ func (w *world) files() map[string]file {
 			return
 		}
 		data, _ := os.ReadFile(path) // A directory has none, and a running daemon may delete a file.
+		if strings.HasSuffix(name, ".db-shm") || strings.HasSuffix(name, ".db-wal") && len(data) == 0 {
+			return // SQLite creates these even to read, and they hold no data.
+		}
 		f := file{mode: fs.FileMode(stat.Mode).Perm(), user: stat.Uid, digest: sha256.Sum256(data)}
 		if first, _, _ := strings.Cut(string(data), "\n"); strings.HasSuffix(first, "PRIVATE KEY-----") {
 			f.key = first

@@ -56,23 +56,28 @@ func (c *cell) points() (points []string) {
 	return points
 }
 
-// choose returns the points at which a fault strikes. It divides the run into equal spans, and takes a random point of
-// each. With QUORATE_POINTS=all, it takes every point.
+// choose returns the points at which a fault strikes. It takes the first point, divides the rest into equal spans, and
+// takes a random point of each. With QUORATE_POINTS=all, it takes every point.
 func choose(points []string, r row, f fault, random *rand.Rand) (chosen []string) {
 	if f == full {
 		points = slices.DeleteFunc(points, func(point string) bool { return !strings.HasPrefix(point, "write") })
 	}
-	spans := 2
+	if len(points) == 0 {
+		return nil
+	}
+	spans := 1
 	switch {
 	case os.Getenv("QUORATE_POINTS") == "all":
 		return points
 	case !testtier.Soaking():
-		spans = 1
+		return []string{points[len(points)/2]}
 	case r.staged && f == killed:
 		return stageEnds(points)
 	case r.staged:
-		spans = 5
+		spans = 4
 	}
+	chosen = append(chosen, points[0])
+	points = points[1:]
 	spans = min(spans, len(points))
 	for i := range spans {
 		span := points[i*len(points)/spans : (i+1)*len(points)/spans]

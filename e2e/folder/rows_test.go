@@ -33,7 +33,8 @@ type row struct {
 	check   func(*world) // checks what the guides say about the result
 
 	neverKilled bool
-	refusal     string // if set, the command must name this path, and change nothing
+	byRoot      bool   // root runs the command on each layout
+	refusal     string // if set, the command must fail with this text, and change nothing
 }
 
 const (
@@ -56,6 +57,11 @@ var rows = []row{
 		name: "init", fresh: true, atomic: true, done: "exists already",
 		run:   initOperator,
 		check: steps(ensureContext(8440), serving("publish 1; issue new; quorate backup new.zip $CONFIG")),
+	},
+	{
+		name: "init_vendor", fresh: true, atomic: true, staged: true, done: "exists already",
+		run:   "quorate init $F --dns corp.example --vendor --host localhost",
+		check: serving("QUORATE_NODE=http://127.0.0.1:8440 QUORATE_POLICY=$F/state/policy publish 1"),
 	},
 	{
 		name: "join_member", fresh: true, atomic: true, running: []string{host}, done: "has an application",
@@ -88,7 +94,7 @@ var rows = []row{
 	{name: "serve", run: "serve_once", check: serving("works"), neverKilled: true}, // e2e/faults kills daemons.
 
 	{
-		name: "backup", running: []string{corp},
+		name: "backup", running: []string{corp}, done: "exists",
 		run:   "quorate backup $F/monday.zip $CONFIG",
 		check: steps(script("mv $F/monday.zip .; lose $F; "+restore), serving("works")),
 	},
@@ -147,8 +153,9 @@ var rows = []row{
 
 	{
 		name: "unite_apply", running: []string{host, corp},
-		run:   unite + " $HOST",
-		check: steps(script("admit unite; "+unite), serving("works; has_united")),
+		prepare: endApplicant,
+		run:     unite + " $HOST",
+		check:   steps(script("admit unite; "+unite), serving("works; has_united")),
 	},
 	{
 		name: "unite", running: []string{host},
@@ -162,6 +169,19 @@ var rows = []row{
 		run:     unite,
 		check: steps(checkOldNodeGone,
 			serving("eventually prints 'is a member' quorate join $F; works; has_united")),
+	},
+	{
+		name: "unite_without_directory", running: []string{host},
+		prepare: steps(applies(""), interruptUniting, script("rm -r $F/uniting")),
+		run:     unite,
+		check:   steps(checkOldNodeGone, serving("works; has_united")),
+	},
+	{
+		name: "unite_from_backup", running: []string{host},
+		prepare: steps(applies(""), interruptUniting, script("lose $F; rm -r .config; "+restore),
+			serving(unite+" $HOST")),
+		run:   unite,
+		check: steps(checkOldNodeGone, serving("works; has_united")),
 	},
 	{
 		name: "unite_vendor", fresh: true, running: []string{host},
@@ -180,7 +200,7 @@ var rows = []row{
 		check:   serving("works"),
 	},
 	{
-		name:  "export",
+		name: "export", done: "exists",
 		run:   "quorate node continue export $CONFIG $F/log.zip",
 		check: steps(script("mv $F/log.zip .; lose $F; "+restore+" --source log.zip"), serving("works")),
 	},
@@ -244,6 +264,12 @@ var rows = []row{
 		prepare: script(request + "; " + signRequest),
 		run:     addIssuer,
 		check:   serving("works; prints 'active.*active' quorate org ca list"),
+	},
+	{
+		name: "issuer_add_with_module", byRoot: true,
+		prepare: script(request + "; " + signRequest + "; echo 'pkcs11:id=1?module-path=/evil.so' >$F/state/ca-2.key"),
+		run:     addIssuer,
+		refusal: "another user can change it",
 	},
 	{
 		name: "root_crl", atomic: true,
@@ -354,7 +380,8 @@ func setUpVendor(w *world) { found(w, "quorate init $F --dns corp.example --vend
 // setUpOperator also gives the folder a CA, with a good certificate and a revoked one, and takes a backup.
 func setUpOperator(w *world) {
 	found(w, initOperator)
-	w.must(`issue good; issue stolen; quorate cert revoke $ADMIN stolen.pem; has_certificates
+	w.must(`quorate authority issuer list --json | field id >issuer
+		issue good; issue stolen; quorate cert revoke $ADMIN stolen.pem; has_certificates
 		quorate backup monday.zip $CONFIG`)
 }
 
@@ -370,6 +397,26 @@ func applies(flags string) func(*world) {
 		w.start(host, corp)
 		w.must(unite + " $HOST " + flags + "; admit unite")
 		w.stop(corp)
+	}
+}
+
+// endApplicant has the folder admit another organisation, and end it before it has published anything.
+func endApplicant(w *world) {
+	w.start(corp)
+	w.must(`confirmed=corp=$(quorate gov member list | fingerprint)
+		quorate join gone --node http://127.0.0.1:8440 --confirmed $confirmed --org gone --vendor \
+			--namespace serial:GONE- >applied
+		quorate gov propose $GOVERNANCE --confirmed $(grep -m1 -oE 'gone=[0-9a-f]{64}' applied) gone/application
+		echo '{"operations": [{"organisation-change": {"organisation": "gone", "state": "ended"}}]}' >end.json
+		quorate gov propose $GOVERNANCE --yes end.json`)
+}
+
+// interruptUniting kills the command after it has registered its first keys on the new ledger.
+func interruptUniting(w *world) {
+	c := &cell{world: w, row: row{run: unite}}
+	const point = "post /v1/main/transactions 5"
+	if _, err := c.execute(owner, func(reached string) bool { return reached != point }); err == nil {
+		w.t.Fatalf("uniting has ended before the point %q", point)
 	}
 }
 

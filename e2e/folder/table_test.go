@@ -31,8 +31,10 @@ const (
 
 // gate has the cells that the gate runs, for each of its rows.
 var gate = map[string][]string{
-	"init":       {"mounts"},
-	"secret_add": {"root"},
+	"init":                    {"mounts"},
+	"backup":                  {"links", "full"},
+	"restore":                 {"root", "killed"},
+	"unite_without_directory": {"binds"},
 }
 
 func TestTable(t *testing.T) {
@@ -121,7 +123,11 @@ type cell struct {
 
 // finishes checks that the command succeeds, or refuses as its row says.
 func (c *cell) finishes() {
-	out, err := c.execute(owner, nil)
+	var caller uint32 = owner
+	if c.byRoot {
+		caller = root
+	}
+	out, err := c.execute(caller, nil)
 	if c.refusal != "" {
 		if err == nil || !strings.Contains(out, c.refusal) {
 			c.t.Errorf("the command must fail and name %s: %v\n%s", c.refusal, err, brief(out))
@@ -150,10 +156,15 @@ func (c *cell) survives(f fault, point string, struck func()) {
 	c.free()
 	c.t.Logf("The first run: %v\n%s", err, brief(out))
 	if err == nil {
+		// A command that has done its main work may print another one for the rest.
+		if rest := regexp.MustCompile(`Warning: .*; run (quorate .*)`).FindStringSubmatch(out); rest != nil {
+			c.must(rest[1])
+		}
 		c.checkResult()
 		return
 	}
-	if f == full && c.atomic {
+	crashed := strings.Contains(out, "panic: ") // The store of a node ends the process if one of its writes fails.
+	if f == full && c.atomic && !crashed {
 		c.checkUnchanged()
 	}
 	c.stop(corp) // A full disk may have stopped its node.

@@ -3,6 +3,7 @@
 package harness
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -62,7 +63,11 @@ func Intercept(t testing.TB, cmd *exec.Cmd, before func(Change) bool) error {
 			exited <- cmd.Wait()
 		}
 	}()
-	if err := <-started; err != nil {
+	err := <-started
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skipf("the test needs seccomp as in Linux 5.19: %v", err)
+	}
+	if err != nil {
 		t.Fatalf("intercepting %s: %v", cmd.Path, err)
 	}
 	defer unix.Close(listener)
@@ -124,10 +129,12 @@ func startFiltered(cmd *exec.Cmd, thread int) (listener int, _ error) {
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_NEW_LISTENER,
+	// Without the second flag, which needs Linux 5.19, a signal would make the kernel report one call twice.
+	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
+	fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags,
 		uintptr(unsafe.Pointer(&program)))
 	if errno != 0 {
-		return 0, fmt.Errorf("installing the seccomp filter: %w", errno)
+		return 0, fmt.Errorf("installing the seccomp filter: %w: %w", errors.ErrUnsupported, errno)
 	}
 	return int(fd), cmd.Start()
 }
@@ -144,7 +151,7 @@ func receive(listener int) (n notification, ok bool) {
 	return n, errno == 0
 }
 
-// proceed lets a system call run. If a signal has interrupted the call in the meantime, the kernel reports it again.
+// proceed lets a system call run. It does nothing if the program has been killed in the meantime.
 func proceed(listener int, n notification) {
 	r := response{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 	for errno := unix.EINTR; errno == unix.EINTR; {

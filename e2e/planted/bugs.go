@@ -8,6 +8,7 @@ var bugs = slices.Concat(
 	unitingBugs,
 	wallClockBugs,
 	backupBugs,
+	folderBugs,
 	ownCABugs,
 	durableBugs, stateBugs, frozenBugs, recallBugs, revocationBugs,
 	cardBugs, gatewayBugs, loginBugs, silenceBugs, policyBugs,

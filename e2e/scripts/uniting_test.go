@@ -88,7 +88,7 @@ func TestUnitingHasNoDeadEnd(t *testing.T) {
 		name, settings string
 		inGate         bool
 	}{
-		{"directory", "LOSE=directory DISK=mount SEAT=yes", true},
+		{"directory", "LOSE=directory DISK=mount SEAT=yes", false},
 		{"directory with links", "LOSE=directory DISK=link SEAT=", false},
 		{"machine", "LOSE=machine DISK=bind SEAT=", true},
 		{"machine of a candidate", "LOSE=machine DISK=link SEAT=yes", false},

@@ -32,9 +32,8 @@ func AllowRoot(cmd *cobra.Command) {
 
 // refuseRootByConfig applies RefuseRoot to the directory of --config. Every command passes through it.
 func refuseRootByConfig(cmd *cobra.Command) error {
-	config, _ := cmd.Flags().GetString("config") // Most commands have neither flag.
-	probe, _ := cmd.Flags().GetBool("probe")
-	if config == "" || probe || cmd.Annotations[allowsRoot] != "" {
+	config, _ := cmd.Flags().GetString("config") // Most commands lack the flag.
+	if config == "" || cmd.Annotations[allowsRoot] != "" {
 		return nil
 	}
 	return RefuseRoot(cmd, filepath.Dir(config))

@@ -73,7 +73,8 @@ func Stage(dir string, passphrase []byte) (_ *Staging, err error) {
 		return nil, input.Usage(fmt.Errorf("another command is creating %s; wait until it ends: %w", dir, err))
 	}
 	if err := s.prepare(); err != nil {
-		return nil, input.Usage(errors.Join(err, s.Discard()))
+		discardErr := s.Discard()
+		return nil, input.Usage(errors.Join(err, discardErr))
 	}
 	return s, nil
 }

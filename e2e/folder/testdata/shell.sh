@@ -107,6 +107,8 @@ has_certificates() {
 	eventually prints 'good.pem: good.*stolen.pem: revoked' \
 		openssl ocsp -CAfile $F/root.pem -issuer $F/state/chain.pem -cert good.pem -cert stolen.pem \
 		-url $HTTP/ocsp
+	eventually prints "$(openssl x509 -in stolen.pem -noout -serial | cut -d= -f2)" \
+		openssl crl -in "$HTTP/crl/$(<issuer)/all.crl" -noout -text
 }
 
 # works checks that the organisation has lost nothing, that its CA issues, and that it can take a backup.

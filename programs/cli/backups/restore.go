@@ -111,24 +111,17 @@ func (r *restored) restoreContext(ctx context.Context) error {
 		return nil
 	}
 	var file admin.File
+	var tokenErr error // The command that repairs this needs a context, so that is saved anyway.
 	if r.EndAccess {
-		if backup.URIOf(cfg.Path(cfg.Service.Admin.Key)) != "" {
-			return errors.New("no admin has a token, because admin.key was not used; run " + r.recoverCommand())
-		}
-		var err error
-		if file, err = operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, time.Now); err != nil {
-			return fmt.Errorf("%w; run %s", err, r.recoverCommand())
-		}
-		r.AdminFile = cfg.Path("admin.json")
-		if err := r.writeAdminFile(file, r.AdminFile); err != nil {
-			r.AdminFile = ""
-			return fmt.Errorf("%w; run %s", err, r.recoverCommand())
-		}
+		file, tokenErr = r.newAdminFile(ctx)
 	}
 	name, err := r.updateContext(ctx, file)
 	if name == "" && err == nil {
 		name, err = r.saveContext(ctx)
 		r.nodeOnly = cfg.Service != nil && r.AdminFile == ""
+	}
+	if tokenErr != nil {
+		return errors.Join(err, fmt.Errorf("%w; run %s", tokenErr, r.recoverCommand()))
 	}
 	if err != nil {
 		return err
@@ -138,6 +131,24 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	}
 	r.PolicyExpired, err = cli.RenewExpiredContext(ctx, name, r.SoleMember)
 	return err
+}
+
+// newAdminFile gives the first admin a new token, writes it into the folder, and sets r.AdminFile.
+func (r *restored) newAdminFile(ctx context.Context) (admin.File, error) {
+	cfg := r.Config
+	if backup.URIOf(cfg.Path(cfg.Service.Admin.Key)) != "" {
+		return admin.File{}, errors.New("no admin has a token, because admin.key was not used")
+	}
+	file, err := operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, time.Now)
+	if err != nil {
+		return admin.File{}, err
+	}
+	path := cfg.Path("admin.json")
+	if err := r.writeAdminFile(file, path); err != nil {
+		return admin.File{}, err
+	}
+	r.AdminFile = path
+	return file, nil
 }
 
 // recoverCommand returns the command that gives the user's context a working admin file.
