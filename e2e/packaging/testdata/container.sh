@@ -8,6 +8,7 @@ export HOME=/home/admin MACHINES=/home/admin
 
 useradd --create-home --user-group admin
 chmod 700 $HOME
+chown root $HOME # Root sets the machines up, which it may not do in another user's directory. See as_admin.
 install -m 0440 /dev/stdin /etc/sudoers <<<'admin ALL=(ALL) NOPASSWD: ALL'
 add_switch
 name_host "$(hostname)" 127.0.1.1
