@@ -318,7 +318,7 @@ func switchDatabase(t *store.Tx, to *Destination) error {
 		return err
 	}
 	if stage != stageCopied {
-		return errors.New("its certificates are not copied yet")
+		return errors.New(`its certificates are not copied yet; if it was lost or restored, follow "If the machine is lost" in docs/guides/uniting.md`)
 	}
 	chains, err := store.Collect(t.Context(), t, store.Single[[]byte], `SELECT chain FROM issuers`)
 	for _, der := range chains {

@@ -110,6 +110,22 @@ func TestUnitingReplacesNoLink(t *testing.T) {
 	l.run(cli.ExitYes, "has united.*offline/line.key", "unite", dir)
 }
 
+// A restore in place would take revocations out of the log that uniting is about to copy.
+func TestNoRestoreWhileUniting(t *testing.T) {
+	t.Parallel()
+	l := newSoleLedger(t)
+	config := filepath.Join(l.initBeta(), installation.ConfigName)
+	running := testkit.Must(installation.Start(t.Context(), testkit.Must(installation.ReadConfig(config)), t.Output()))
+	testkit.Check(t, running.WaitReady(patience(t)))
+	l.run(cli.ExitYes, "", "backup", "--config", config, l.path("before.zip"))
+	testkit.Check(t, running.Stop())
+	l.write("beta/state/uniting.json", `{"stage": "copy"}`)
+	testkit.Check(t, os.RemoveAll(l.path("beta/state/node")))
+	l.run(cli.ExitNo, "If the machine is lost", "restore", l.path("before.zip"), "--config", config,
+		"--sole-member", "--yes")
+	l.wantAbsent("beta/state/node/keys")
+}
+
 // wantEncrypted checks that there are n private keys below a directory, and that all are encrypted.
 func wantEncrypted(t *testing.T, dir string, n int) {
 	t.Helper()

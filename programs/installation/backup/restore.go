@@ -230,6 +230,14 @@ func (r *restore) mark(content string) error {
 
 // addFiles adds the files that the folder lacks, because the later steps need the configuration and the keys.
 func (r *restore) addFiles(context.Context) error {
+	// Uniting has frozen the old ledger, so the owner could not repeat the revocations that a backup lacks.
+	uniting, err := disk.Exists(filepath.Join(r.dir, installation.UnitingFile))
+	if err != nil {
+		return err
+	}
+	if uniting {
+		return reason.New(reason.Uniting, "%s has begun to unite; if it has lost data, restore into an empty folder, as \"If the machine is lost\" in docs/guides/uniting.md describes", r.dir)
+	}
 	content, err := os.ReadFile(r.marker())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
