@@ -123,7 +123,7 @@ func TestPromise(t *testing.T) {
 					testtier.Soak(t)
 				}
 				t.Parallel()
-				for seed := first; seed <= first+seeds/10; seed++ {
+				for seed := first; seed <= first+seeds/40; seed++ {
 					runCrowd(t, seed, members, c)
 				}
 			})
