@@ -112,6 +112,9 @@ func OpenLight(cfg LightConfig) (*Light, error) {
 	if err := json.Unmarshal(data, &stored); err != nil {
 		return nil, fmt.Errorf("reading the position in %s: %w; delete that directory if it is damaged", cfg.Dir, err)
 	}
+	if !cfg.Client.Trust().File().Covers(stored.Tree.Origin) {
+		return l, nil // The directory is from another ledger, for example from before uniting.
+	}
 	if stored.PostQuantum || !k.position.PostQuantum {
 		k.position.Tree = stored.Tree
 	}

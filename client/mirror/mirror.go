@@ -146,6 +146,12 @@ func (m *Mirror) load() error {
 	switch found, err := load(m.db, []byte{keyProgress}, &stored); {
 	case err != nil:
 		return err
+	case stored.Origin != "" && !m.cfg.Client.Trust().File().Covers(stored.Origin):
+		// After uniting, the old ledger's view would admit the devices that the new ledger has revoked.
+		m.cfg.Log.Warn("rebuilding the mirror, because the trust policy is for another ledger", "from", stored.Origin)
+		if err := m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync); err != nil {
+			return err
+		}
 	case found && stored.Contents == contents && (stored.PostQuantum || !kind):
 		m.at, m.at.PostQuantum = stored, kind
 		return nil

@@ -169,6 +169,27 @@ func behind(t *testing.T, n *devnettest.Net, override *atomic.Pointer[http.Handl
 	}))
 }
 
+// After uniting, a gateway gets another ledger's trust policy. It must not answer from the old ledger's view.
+func TestPolicyOfAnotherLedger(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	d := n.Publish(t, "ACME-A")
+	cfg := mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}
+	before := testkit.Must(mirror.Open(cfg))
+	testkit.Check(t, before.Sync(t.Context()))
+	testkit.Check(t, before.Close())
+
+	other := testkit.Must(input.ReadPolicy(n.Policy))
+	other.Origin = "other.example/main/0"
+	other.Logs[0].Key.Name = other.Origin
+	cfg.Client = testkit.Must(client.New(client.Config{Nodes: n.Nodes, Policy: other}))
+	after := testkit.Must(mirror.Open(cfg))
+	defer after.Close()
+	_, err := after.Lookup(ledger.Sum(d.DER), time.Now())
+	if code, _ := reason.CodeOf(err); code != reason.Stale {
+		t.Errorf("got %v, want a stale view", err)
+	}
+}
+
 func TestRestartAndAge(t *testing.T) {
 	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
 	d := n.Publish(t, "ACME-A")

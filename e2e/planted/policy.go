@@ -2,6 +2,9 @@ package main
 
 // policyBugs let an expired trust policy lock an owner out, or let former members deceive its holder.
 var policyBugs = []bug{
+	{"view-of-old-ledger", "a mirror does not answer from another ledger than that of its trust policy",
+		"client/mirror/mirror.go", []edit{{"case stored.Origin != \"\" &&", "case false &&"}},
+		"client/mirror", "TestPolicyOfAnotherLedger"},
 	{"sole-member-locked-out", "a sole member starts after a year", "daemon/trustpolicy/own.go",
 		[]edit{{"len(d.Set.Members) == 1 &&", "len(d.Set.Members) == 0 &&"}},
 		"daemon/trustpolicy", "TestExpiredPolicy"},

@@ -154,7 +154,6 @@ issue second
 verdict second.pem good corp
 stop
 serve beta/quorate.json
-rm -r gateway-state
 gateway http://127.0.0.1:8450 beta/state/policy
 eventually admits BETA-0001 200
 admits BETA-0002 403

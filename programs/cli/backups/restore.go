@@ -217,6 +217,7 @@ func showRestored(w io.Writer, r *restored) error {
 	} else {
 		cli.PrintLine(w, "Start the daemon, and take a new backup: quorate serve --config %s", r.config)
 	}
+	cli.PrintLine(w, "If this is only a rehearsal, skip that step, and delete this copy after checking it.")
 	return nil
 }
 

@@ -267,12 +267,13 @@ func (u *uniteFlags) describeDone(result *joining.UniteResult) (*cli.Summary, er
 	if left != nil && left.Size() > 0 {
 		s.Add("%s lists what has stayed behind.", u.path(joining.LeftFile))
 	}
-	s.Add("Old receipts verify with %s.", u.path(joining.ArchivePolicy))
+	s.Add("Old receipts verify with %s. No backup includes that directory, so copy it yourself.",
+		u.path(joining.ArchivePolicy))
 	if len(result.LineKeys) > 0 {
 		s.Add("The lots' new receipts are in %s.", u.path(installation.ReceiptsDir))
 		s.Add("The old line keys are void. Give your factories these: %s", strings.Join(result.LineKeys, " "))
 	}
-	s.Add("Give %s to everybody who uses your trust policy. A gateway sees no new revocation until it has that.",
+	s.Add("Give %s to everybody who uses your trust policy. A gateway sees no new revocation until it restarts with that file and the new nodes.",
 		u.path(installation.PolicyFile))
 	if u.context == "" {
 		s.Add("If a context still has the old ledger, give it that policy and the new nodes with quorate context add.")

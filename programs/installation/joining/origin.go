@@ -170,6 +170,7 @@ func surveyOrigin(ctx context.Context, cfg *installation.Config) (*origin, error
 	if o.org.Roles&ledger.RoleVendor != 0 {
 		i.Changes = append(i.Changes, "unless you become a member, your node stops: if certificates name it for OCSP, make its host and port lead to a member's node")
 	}
+	i.Changes = append(i.Changes, "if you become a member, your node serves the joint log and its console to the network: put its port behind a firewall")
 	for _, other := range o.others {
 		i.Stays = append(i.Stays, "the ended organisation "+other.Name)
 	}
