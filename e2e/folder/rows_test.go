@@ -252,7 +252,7 @@ var rows = []row{
 		check:   steps((*world).stopAll, script("ls $F/state/mirror/*"), serving("works")),
 	},
 	{
-		// After a kill, the owner may have to empty the new database first. The promise states that limit.
+		// TestMove in daemon/store/servicedb repeats a run that has stopped after its copy.
 		name: "move-database", neverKilled: true,
 		begin: startPostgres,
 		run:   `quorate serve move-database $CONFIG --database "$DATABASE"`,

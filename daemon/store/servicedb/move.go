@@ -32,7 +32,7 @@ type Moved struct {
 
 // Move copies the SQLite database at path into an empty PostgreSQL database, and compares the copy with the original.
 // It streams the rows, and uses one transaction, so a failure leaves the target empty. It locks the original meanwhile,
-// and does not change it.
+// and does not change it. It also succeeds if the target is an exact copy already.
 //
 // Move fails with reason.DatabaseInUse, reason.DatabaseTooNew or reason.DatabaseNotMoved. No error contains the
 // URL's password.
@@ -96,8 +96,17 @@ func fill(ctx context.Context, to, from *sql.DB, schema fs.FS) (moved Moved, _ e
 		return moved, err
 	}
 	defer tx.Rollback()
-	if err := checkEmpty(ctx, tx); err != nil {
+	existing, err := postgresTables(ctx, tx)
+	if err != nil {
 		return moved, err
+	}
+	if len(existing) > 0 {
+		moved, err := findCopy(ctx, from, tx)
+		if err != nil {
+			return Moved{}, reason.New(reason.DatabaseNotMoved,
+				"the target is not empty: it has the table %s; create a new database", existing[0])
+		}
+		return moved, nil
 	}
 	if err := createSchema(ctx, tx, schema); err != nil {
 		return moved, fmt.Errorf("creating the tables: %w", err)
@@ -121,13 +130,24 @@ func fill(ctx context.Context, to, from *sql.DB, schema fs.FS) (moved Moved, _ e
 	return moved, tx.Commit()
 }
 
-func checkEmpty(ctx context.Context, tx *sql.Tx) error {
-	names, err := postgresTables(ctx, tx)
-	if err == nil && len(names) > 0 {
-		return reason.New(reason.DatabaseNotMoved,
-			"the target is not empty: it has the table %s; create a new database", names[0])
+// findCopy fails unless the target is an exact copy of the original, as an interrupted run can leave it.
+func findCopy(ctx context.Context, from *sql.DB, to *sql.Tx) (Moved, error) {
+	tables, err := tablesOf(ctx, from, to)
+	if err != nil {
+		return Moved{}, err
 	}
-	return err
+	moved := Moved{Tables: len(tables)}
+	for _, t := range tables {
+		if err := t.compare(ctx, from, to); err != nil {
+			return Moved{}, err
+		}
+		var rows int64
+		if err := to.QueryRowContext(ctx, "SELECT COUNT(*) FROM "+quoted(t.name)).Scan(&rows); err != nil {
+			return Moved{}, err
+		}
+		moved.Rows += rows
+	}
+	return moved, nil
 }
 
 func postgresTables(ctx context.Context, tx *sql.Tx) ([]string, error) {

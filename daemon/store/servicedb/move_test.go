@@ -83,6 +83,10 @@ func TestMove(t *testing.T) {
 	wantAnswer(t, target, `SELECT string_agg(profile, ',') FROM template_defaults`, "small-cell")
 	wantAnswer(t, target, `SELECT SUM(anchor) FROM audit_state`, "7")
 	wantAnswer(t, target, `SELECT COUNT(*) FROM acme_nonces`, "5000")
+	if again, err := servicedb.Move(ctx, path, target); err != nil || again != moved {
+		t.Errorf("a repeat returns %+v, %v; want %+v", again, err, moved)
+	}
+	execute(t, path, `UPDATE audit_state SET anchor = 8`)
 	_, err = servicedb.Move(ctx, path, target)
 	wantRefusal(t, err, reason.DatabaseNotMoved, "not empty")
 
