@@ -39,6 +39,9 @@ func setUpRoot(root *cobra.Command) {
 		if err := refuseRootByConfig(cmd); err != nil {
 			return err
 		}
+		if err := refuseRootByOut(cmd); err != nil {
+			return err
+		}
 		if err := applyDefaults(cmd); err != nil {
 			return err
 		}

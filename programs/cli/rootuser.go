@@ -39,6 +39,26 @@ func refuseRootByConfig(cmd *cobra.Command) error {
 	return RefuseRoot(cmd, filepath.Dir(config))
 }
 
+// refuseRootByOut keeps another user from redirecting root's --out with a link anywhere on the way.
+func refuseRootByOut(cmd *cobra.Command) error {
+	out, _ := cmd.Flags().GetString("out") // Most commands lack the flag.
+	top, err := os.Stat(string(filepath.Separator))
+	if out == "" || err != nil || os.Geteuid() != 0 {
+		return nil
+	}
+	root, _, _ := ownerOf(top)
+	for _, path := range waysTo(out) {
+		info, err := os.Lstat(path)
+		if err != nil || info.Mode()&fs.ModeSymlink == 0 {
+			continue
+		}
+		if uid, _, _ := ownerOf(info); uid != 0 && uid != root {
+			return input.Usage(fmt.Errorf("%s is another user's link, which root does not follow; choose another --out", path))
+		}
+	}
+	return nil
+}
+
 // RefuseRoot returns a usage error if this process runs as root, and [OtherOwner] finds another user for a directory.
 // The error has the command for that user.
 func RefuseRoot(cmd *cobra.Command, dir string) error {
