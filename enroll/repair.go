@@ -2,11 +2,13 @@ package enroll
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -66,8 +68,8 @@ func (s *Service) repairEntries(ctx context.Context, state *mirror.State, entrie
 		"certificates", len(unpublished), "revocations", len(unrevoked))
 	return s.journal.write(ctx, func(t *store.Tx) {
 		for _, e := range unrevoked {
-			t.Change(`UPDATE enroll_requests SET revoked = 0, revoke_for = $2 WHERE id = $1`,
-				e.id, reasonPrivilegeWithdrawn)
+			t.Change(`UPDATE enroll_requests SET revoked = 0, revoke_for = COALESCE(`+recordedReason()+`, $2)
+				WHERE id = $1`, e.id, reasonPrivilegeWithdrawn)
 		}
 		for _, e := range unpublished { // A client that has confirmed its certificate does not do so again.
 			t.Change(`UPDATE enroll_requests SET state = 'signed', log_index = NULL, recheck = 0,
@@ -76,24 +78,41 @@ func (s *Service) repairEntries(ctx context.Context, state *mirror.State, entrie
 	})
 }
 
+// recordedReason returns the SQL for the reason why a row of enroll_requests is revoked, as a value of revoke_for. The
+// audit trail has the reason if the service has sent the revocation. Of anybody else's, the database records only a
+// compromised key, so the result may be NULL.
+func recordedReason() string {
+	// The concatenation and the call of lower make SQLite use the index of the targets.
+	return fmt.Sprintf(`COALESCE(
+		(SELECT COALESCE(NULLIF(CAST(replace(detail, 'crl_reason=', '') AS BIGINT), 0), %d) FROM audit_records
+			WHERE %s = lower(enroll_requests.serial) AND action || '' = 'certificate.revoke' AND result = 'ok'
+			AND detail LIKE 'crl_reason=_' ORDER BY time LIMIT 1),
+		NULLIF(revoke_for, 0),
+		(SELECT %d FROM enroll_compromised_keys k
+			WHERE k.key_id = enroll_requests.key_id AND k.device IN ('', enroll_requests.device) LIMIT 1))`,
+		scheduledUnspecified, audittrail.TargetID(), reasonKeyCompromise)
+}
+
 // RevokedInJournal returns the certificates that a service's database has as revoked or as waiting for that, by the
 // SHA-256 of their issuer's certificate. It leaves out those that have expired, or have stayed on an earlier ledger.
-// Only the ledger has a revocation's date and reason, so each entry gets the time now and the reason unspecified.
+// Only the ledger has a revocation's date, so each entry gets the time now. An unknown reason is unspecified.
 func RevokedInJournal(ctx context.Context, db *store.DB, now time.Time) (map[ledger.Hash][]crl.Entry, error) {
 	type row struct {
 		id, serial string
 		issuer     ledger.Hash
 		notAfter   time.Time
 		revoked    bool
+		reason     int
 	}
 	columns := func(r *row) []any {
-		return []any{&r.id, &r.serial, (*hashColumn)(&r.issuer), store.Millis(&r.notAfter), &r.revoked}
+		return []any{&r.id, &r.serial, (*hashColumn)(&r.issuer), store.Millis(&r.notAfter), &r.revoked, &r.reason}
 	}
 	found := map[ledger.Hash][]crl.Entry{}
 	for after := ""; ; {
 		// A query for the revoked rows alone could search a large table for longer than a statement may take.
 		rows, err := store.Collect(ctx, db, columns, `SELECT id, COALESCE(serial, ''), issuer, not_after,
-			revoked + revoke_for > 0 AND COALESCE(log_index, 1) > 0
+			revoked + revoke_for > 0 AND COALESCE(log_index, 1) > 0,
+			CASE WHEN revoked + revoke_for > 0 THEN COALESCE(`+recordedReason()+`, 0) ELSE 0 END
 			FROM enroll_requests WHERE id > $1 ORDER BY id LIMIT 5000`, after)
 		if err != nil || len(rows) == 0 {
 			return found, store.Wrap("reading the revocations", err)
@@ -107,7 +126,11 @@ func RevokedInJournal(ctx context.Context, db *store.DB, now time.Time) (map[led
 			if err != nil {
 				return nil, err
 			}
-			found[r.issuer] = append(found[r.issuer], crl.Entry{Serial: serial, NotAfter: r.notAfter, Since: now})
+			e := crl.Entry{Serial: serial, NotAfter: r.notAfter, Since: now}
+			if r.reason != scheduledUnspecified {
+				e.Reason = r.reason
+			}
+			found[r.issuer] = append(found[r.issuer], e)
 		}
 		daemon.Progress(ctx)
 	}

@@ -95,6 +95,9 @@ func (f Filter) fields() *store.Where {
 	return where
 }
 
+// TargetID returns the indexed SQL expression for the id in a record's target, such as a serial number, in lower case.
+func TargetID() string { return idOf("target") }
+
 // idOf returns the SQL for a column's part behind its last colon, in lower case. The schema has indexes of that.
 func idOf(column string) string {
 	return fmt.Sprintf(`lower(substr(%s, length(rtrim(%[1]s, replace(%[1]s, ':', ''))) + 1))`, column)

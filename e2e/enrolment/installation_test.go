@@ -50,13 +50,21 @@ crl_number() {
 	fetch $1 '\.crl' | openssl crl -inform DER -noout -crlnumber | cut -dx -f2 | xargs printf '%48s' | tr ' ' 0
 }
 
-# first_crl CERT starts the daemon, and checks that the very first CRL that it serves lists a certificate.
+# first_crl CERT starts the daemon, and checks that the very first CRL that it serves lists a certificate. The first
+# status from OCSP must say the same.
 first_crl() (
 	url=$(openssl x509 -in $1 -noout -ext crlDistributionPoints | grep -o 'http.*')
 	quorate serve $CONFIG > corp.log 2>&1 &
 	trap 'kill $!; wait' EXIT
 	until curl -fs -o first.crl $url; do kill -0 $!; done
 	openssl crl -inform DER -in first.crl -noout -text | grep $(openssl x509 -in $1 -noout -serial | cut -d= -f2)
+	echo trylater > first.ocsp # The node may have no responder certificate yet.
+	while grep -q trylater first.ocsp; do
+		openssl ocsp -issuer corp/$(jq -r .ca.chain initial.json) -cert $1 -CAfile $CA \
+			-url $(jq -r .http.url initial.json)/ocsp > first.ocsp || true
+	done
+	cat first.ocsp
+	grep -q ': revoked' first.ocsp
 )
 
 listing() { find corp -type f -exec sha256sum {} + | sort; }
@@ -389,6 +397,105 @@ func TestFirstCRLOfLostDevice(t *testing.T) {
 	s.eventually(`quorate serve audit list --action certificate.issue | grep 'certificate.issue' | grep -vw ok`, ``)
 	running.stop()
 	s.run(`first_crl A/op.pem`)
+}
+
+// TestLostRevocationKeepsItsReason loses revocations whose certificates the log still has.
+func TestLostRevocationKeepsItsReason(t *testing.T) {
+	testtier.Soak(t)
+	s := newInstallation(t, "")
+	running := s.serveInstallation()
+	s.run(`issue stolen; issue old; quorate backup monday.zip $CONFIG
+		acme stolen revoke --keep --reason 1; acme old revoke --keep --reason 4`)
+	running.stop()
+	s.run(`rm -r corp/state/node/data; quorate restore monday.zip $CONFIG --sole-member`)
+	s.run(`first_crl stolen.pem`, `Reason: keyCompromise`)
+	s.serveInstallation()
+	for name, why := range map[string]string{"stolen": "keyCompromise", "old": "superseded"} {
+		s.eventually(`quorate cert status `+name+`.pem || true`, `verdict: revoked`)
+		s.run(`quorate cert status `+name+`.pem || true`, why)
+	}
+}
+
+// TestRestoreApplicant restores a backup from before the vote. The machine is lost at each stage of joining.
+func TestRestoreApplicant(t *testing.T) {
+	testtier.Soak(t)
+	const (
+		partner = ` --config partner/quorate.json`
+		at      = `export QUORATE_CONFIG=$PWD/partner-home/contexts.json; `
+		join    = at + `quorate join partner --yes --signer partner-safe/admin.key`
+		admit   = `quorate gov propose --yes --signer safe/governance.key \
+			--confirmed $(grep -o 'partner=[0-9a-f]*' applied | head -1) application`
+	)
+	for _, stage := range []string{"applicant", "candidate", "member"} {
+		t.Run(stage, func(t *testing.T) {
+			s := newInstallation(t, "")
+			founder := s.serveInstallation()
+			s.run(fmt.Sprintf(`members=$(quorate gov member list --json | jq -r .fingerprint); `+at+`
+				quorate join partner --node http://localhost:$(jq -r '.node.listen | split(":")[-1]' initial.json) \
+					--confirmed corp=$members --org partner --host localhost --port %d --operator \
+					--namespace dns:partner.example --yes | tee applied
+				cp partner/application .; cp -r partner/offline partner-safe
+				quorate backup monday.zip`+partner, freeRange()))
+			if stage != "applicant" {
+				s.run(admit + "\n" + join)
+			}
+			if stage == "member" {
+				lost := s.start("quorate", "serve", "--config", "partner/quorate.json")
+				s.eventually(`quorate gov member list`, `member set 2`)
+				s.run(`issue before`)
+				lost.kill()
+			}
+			s.run(at + `rm -r partner partner-home; quorate restore monday.zip --yes` + partner + `
+				test -s partner/state/service.db`)
+			if stage == "applicant" {
+				s.run(join)
+				s.run(admit)
+			}
+			if stage == "member" { // One of two members cannot recover from the other.
+				founder.stop()
+				s.run(`quorate node continue export $CONFIG corp.zip
+					quorate node continue plan $CONFIG --member corp --member partner main.plan
+					for keys in safe partner-safe; do
+						quorate sign --offline --yes --signer $keys/governance.key main.plan
+					done
+					quorate node continue execute $CONFIG main.plan
+					quorate node continue execute --source corp.zip main.plan` + partner)
+				s.run(`trap 'kill $(jobs -p); wait' EXIT
+					quorate serve $CONFIG > corp.log 2>&1 &
+					quorate serve` + partner + ` > partner.log 2>&1 &
+					until grep -q '^ready' corp.log; do kill -0 %1 %2; sleep 0.1; done
+					issue after; ` + join + `; jq -e .organisation.id partner/quorate.json`)
+				return
+			}
+			s.run(join)
+			s.start("quorate", "serve", "--config", "partner/quorate.json")
+			s.eventually(`quorate gov member list`, `member set 2`)
+			s.run(`issue after; ` + at + `quorate serve admin recover admin` + partner + `; quorate serve admin show`)
+		})
+	}
+}
+
+// TestNoPlainSecretsOffline gives a protected directory to the commands that cannot use its passphrase.
+func TestNoPlainSecretsOffline(t *testing.T) {
+	testtier.Soak(t)
+	s := newInstallation(t, "--vendor")
+	const (
+		lot = `quorate batch new --org corp --range CORP-1..CORP-2 --signer safe/line.key --out lot.batch ` +
+			`--key-archive corp/offline/keys.tar`
+		rotate = `quorate contract sealed key rotate --signer safe/line.key --keys corp/offline`
+	)
+	refused := func(prefix, why string) {
+		s.run(`listing > before`)
+		for _, command := range []string{lot, rotate, rotate + "/ring"} {
+			s.fails(prefix+command, `would not be encrypted, but `+why)
+		}
+		s.run(`listing | diff before -; test ! -e lot.batch; test ! -e corp/offline/ring`)
+	}
+	s.run(lot + `; rm lot.batch corp/offline/keys.tar; echo secret > passphrase`)
+	refused(`QUORATE_KEY_PASSPHRASE_FILE=passphrase `, `a passphrase`)
+	s.run(`openssl pkcs8 -topk8 -in safe/admin.key -passout file:passphrase -out corp/offline/admin.key`)
+	refused(``, `.*admin.key is`)
+	s.run(lot + ` --passphrase-file passphrase`)
 }
 
 // TestReplaceOnPostgres follows the guide for a sole member whose database goes back.

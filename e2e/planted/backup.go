@@ -12,4 +12,8 @@ var backupBugs = []bug{
 		[]edit{{"if unused &&", "if !unused &&"}}, "programs/installation/backup", "TestKilledWhileSwappingData"},
 	{"first-crl-incomplete", "the first CRL has the database's revocations", "programs/operator/importedstatus.go",
 		[]edit{{"len(unlogged) == 0", "true"}}, "e2e/enrolment", "TestFirstCRLOfLostDevice"},
+	{"restored-ocsp-incomplete", "OCSP has the database's revocations", "programs/operator/ocsp.go",
+		[]edit{{"if o.serveUnlogged(w, r, q) {", "if false {"}}, "e2e/enrolment", "TestFirstCRLOfLostDevice"},
+	{"applicant-counts-itself", "a restored applicant asks a whole quorum", "ledger/node/roster.go",
+		[]edit{{"if s.newest.ByName(self) == nil {", "if false {"}}, "ledger/node", "TestRestoredApplicantJoins"},
 }

@@ -74,6 +74,13 @@ func (r *Responder) Handler(ctx context.Context, serials []*big.Int) (http.Handl
 	if count == 0 {
 		return nil, nil
 	}
+	return r.handler(count < len(serials))
+}
+
+// HandlerForAny returns the handler for any of the CA's serial numbers, even if none of them is imported.
+func (r *Responder) HandlerForAny() (http.Handler, error) { return r.handler(true) }
+
+func (r *Responder) handler(mixed bool) (http.Handler, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.store.cfg.Now()
@@ -86,7 +93,7 @@ func (r *Responder) Handler(ctx context.Context, serials []*big.Int) (http.Handl
 	switch {
 	case now.Before(r.notBefore), !now.Before(r.notAfter):
 		return nil, fmt.Errorf("the responder of %q has no valid certificate", r.cfg.CA.Subject)
-	case count < len(serials):
+	case mixed:
 		return r.mixed, nil
 	}
 	return r.only, nil

@@ -364,3 +364,39 @@ func growWithCrashes(t *testing.T, who string, step int64) {
 	}
 	c.checkGrown()
 }
+
+// TestRestoredApplicantJoins loses the data of a second member before the vote, and that of a third after its admission
+// and again after it has signed. The third must then wait for both peers, although it knows only of the founder.
+func TestRestoredApplicantJoins(t *testing.T) {
+	testtier.Soak(t)
+	c := newGrowingCluster(t)
+	c.Start("ca-a")
+	a := c.proposeMember("ca-b", 0)
+	c.Wipe("ca-b")
+	started := make(chan error, 1)
+	go func() { started <- c.TryStart(c.ctx, "ca-b") }()
+	a.approve()
+	testkit.Check(t, <-started)
+	c.awaitHealthy("ca-b")
+	c.publish("ca-b", 1)
+
+	c.proposeMember("ca-c", 0).approve()
+	c.WaitForSameHeight(c.ctx)
+	for _, stage := range []string{"candidate", "member"} {
+		c.Wipe("ca-c")
+		c.BlockExchangeWith("ca-b", true)
+		soon, cancel := context.WithTimeout(c.ctx, 3*time.Second)
+		err := c.TryStart(soon, "ca-c")
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the %s did not wait for ca-b: %v", stage, err)
+		}
+		c.BlockExchangeWith("ca-b", false)
+		c.Start("ca-c")
+		c.awaitHealthy("ca-c")
+		c.publish("ca-c", 1)
+		c.Stop("ca-c")
+	}
+	c.Start("ca-c")
+	c.checkGrown()
+}

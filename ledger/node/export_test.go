@@ -196,13 +196,13 @@ func StaysChecked(body []byte, others int) bool {
 	return f.Operation(ledger.Sum(body), body).FoundSelfSigned()
 }
 
-// Enough reports whether answers from the given members suffice for a starting member to learn what it has signed.
+// Enough reports whether answers from the given members suffice for ca-a to learn what it has signed.
 func Enough(set *ledger.MemberSet, others ...string) bool {
 	heard := map[string]bool{}
 	for _, name := range others {
 		heard[name] = true
 	}
-	return (&membership{newest: set}).enough(heard)
+	return (&membership{newest: set}).enough("ca-a", heard)
 }
 
 // KeepEvidence stores an evidence file, and reports whether it wrote one.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // This file implements recovery after data loss, and the check for a rolled-back directory.
@@ -20,6 +21,10 @@ import (
 //
 // A quorum, including this member, must answer. Every cosignature of this member that made a checkpoint final is then
 // either known to an honest peer among them, or at or below that peer's final size.
+//
+// A restored applicant does not know whether its lost machine became a member. A peer that still treats it as the
+// admitted candidate has taken no signature from it, so that counts as an answer. A node that is not in the member set
+// cannot count itself, so it needs the answers of a whole quorum.
 
 // recall asks the peers what this member has signed. One goroutine uses it while the member starts.
 type recall struct {
@@ -55,13 +60,7 @@ func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 			if heard[peer] {
 				continue
 			}
-			s, err := r.fetchOwnCosignature(ctx, peer)
-			if err == nil {
-				err = r.peers.fetchHead(ctx, peer)
-			}
-			if err == nil {
-				err = r.raiseVotedTo(ctx, peer)
-			}
+			s, err := r.fetchReport(ctx, peer)
 			if failure := r.failure.cause(); failure != nil {
 				return nil, failure
 			}
@@ -86,15 +85,39 @@ func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 			}
 		}
 		// Peers forget cosignatures when they restart, so the member also signs nothing below their final size.
-		if len(heard) > 0 && r.roster.sets.Load().enough(heard) {
+		if len(heard) > 0 && r.roster.sets.Load().enough(r.cfg.Member, heard) {
 			return newest, nil
 		}
 		r.exchange.discoverMemberSets(ctx)
 		if !sleep(ctx, catchUpPause, nil) {
 			return nil, fmt.Errorf("%d of the required %d peers have reported this member's last cosignature: %w",
-				len(heard), r.roster.sets.Load().newest.Quorum-1, ctx.Err())
+				len(heard), r.roster.sets.Load().peersNeeded(r.cfg.Member), ctx.Err())
 		}
 	}
+}
+
+// fetchReport is like fetchOwnCosignature, but also records the peer's final size and raises r.votedTo.
+func (r *recall) fetchReport(ctx context.Context, peer string) (*commit.Signed, error) {
+	s, err := r.fetchOwnCosignature(ctx, peer)
+	newest := r.roster.sets.Load().newest
+	if code, _ := reason.CodeOf(err); code == reason.NoAdmission && newest.ByName(r.cfg.Member) == nil {
+		// The peer refuses this request too until it has admitted the node. It then shows which members must answer.
+		sets, err := r.peers.setsAfter(ctx, peer, newest)
+		if err != nil {
+			return nil, err
+		}
+		if last := sets[len(sets)-1]; last.Number != newest.Number {
+			return nil, fmt.Errorf("the peer has member set %d, which this node has not confirmed yet", last.Number)
+		}
+		return nil, r.peers.fetchHead(ctx, peer)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := r.peers.fetchHead(ctx, peer); err != nil {
+		return nil, err
+	}
+	return s, r.raiseVotedTo(ctx, peer)
 }
 
 // ErrRolledBack means that the directory is older than this member's newest signature. Either it was restored from a
@@ -144,7 +167,7 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 	}
 	s := r.roster.sets.Load()
 	// A node that is not yet a member signs nothing anyway.
-	return s.newest.ByName(r.cfg.Member) == nil || s.enough(r.heard), nil
+	return s.newest.ByName(r.cfg.Member) == nil || s.enough(r.cfg.Member, r.heard), nil
 }
 
 // wait repeats ask until enough peers have answered.

@@ -96,16 +96,23 @@ func (s *membership) left(peer string) bool {
 	return s.set.ByName(peer) == nil && s.before != nil && s.before.ByName(peer) != nil
 }
 
-// enough reports whether a quorum of the newest member set has answered, counting this member. Answers from members
-// that are not in that set do not count.
-func (s *membership) enough(heard map[string]bool) bool {
-	n := uint64(1)
+// enough reports whether the peers that a node has heard complete a quorum of the newest set.
+func (s *membership) enough(self string, heard map[string]bool) bool {
+	var n uint64
 	for _, m := range s.newest.Members {
 		if heard[m.Name] {
 			n++
 		}
 	}
-	return n >= s.newest.Quorum
+	return n >= s.peersNeeded(self)
+}
+
+// peersNeeded returns how many peers a node needs for a quorum of the newest set. Only a member counts itself.
+func (s *membership) peersNeeded(self string) uint64 {
+	if s.newest.ByName(self) == nil {
+		return s.newest.Quorum
+	}
+	return s.newest.Quorum - 1
 }
 
 // removed reports whether a member is in an earlier set but not in the active one.

@@ -86,17 +86,47 @@ func PassphraseFor(cmd *cobra.Command, name string, related ...string) ([]byte, 
 	if _, err := os.Lstat(file); !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	path, err := filepath.Abs(file)
-	if err != nil {
+	offline, err := offlineAround(filepath.Dir(file))
+	if err != nil || offline == "" {
 		return nil, err
 	}
+	return OfferPassphrase(cmd, offline, related...)
+}
+
+// offlineAround returns the directory "offline" that a directory is or lies in, or "" if there is none.
+func offlineAround(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", err
+	}
 	// The search ends at "state", because a whole folder may be below a directory that is called "offline".
-	for dir := filepath.Dir(path); dir != filepath.Dir(dir) && filepath.Base(dir) != "state"; dir = filepath.Dir(dir) {
+	for ; dir != filepath.Dir(dir) && filepath.Base(dir) != "state"; dir = filepath.Dir(dir) {
 		if filepath.Base(dir) == "offline" {
-			return OfferPassphrase(cmd, dir, related...)
+			return dir, nil
 		}
 	}
-	return nil, nil
+	return "", nil
+}
+
+// CheckPlainKeysAllowed refuses a directory in which [PassphraseFor] would encrypt a new key. A command calls it before
+// it writes private keys that cannot get that passphrase. The directory need not exist.
+func CheckPlainKeysAllowed(dir string) error {
+	offline, err := offlineAround(dir)
+	if err != nil || offline == "" {
+		return err
+	}
+	encrypted, err := findEncryptedKey(offline, nil)
+	if err != nil {
+		return err
+	}
+	if encrypted != "" {
+		return fmt.Errorf("the new keys in %s would not be encrypted, but %s is", dir, encrypted)
+	}
+	_, given, _ := keystore.GivenPassphrase("") // One that cannot be read counts too.
+	if given {
+		return fmt.Errorf("the new keys in %s would not be encrypted, but a passphrase is set for that directory", dir)
+	}
+	return nil
 }
 
 // EnsureKey opens a key by its path or KMS URI. If there is none, it generates a P-256 key, which gets the passphrase

@@ -194,12 +194,38 @@ func ReadToRun(path string) (*Config, error) {
 	return c, nil
 }
 
-// ReadForRestore is like [ReadConfig], but reads the node's settings with [member.ReadForRestore].
+// ReadForBackup is like [ReadConfig], but also sets Service for an applicant's service, which has its keys and its
+// database before it is registered.
+func ReadForBackup(path string) (*Config, error) {
+	if err := checkWhole(path); err != nil {
+		return nil, err
+	}
+	return readWithUnregistered(path, member.ReadConfig)
+}
+
+// ReadForRestore is like [ReadForBackup], but reads the node's settings with [member.ReadForRestore].
 func ReadForRestore(path string) (*Config, error) {
 	if err := checkNotSwitching(filepath.Dir(path)); err != nil {
 		return nil, err
 	}
-	return readConfig(path, member.ReadForRestore)
+	return readWithUnregistered(path, member.ReadForRestore)
+}
+
+// readWithUnregistered is like readConfig, but includes the unregistered service next to a node. That cannot start.
+func readWithUnregistered(path string, readNode func(string) (*member.Config, error)) (*Config, error) {
+	c, err := readConfig(path, readNode)
+	if err != nil || c.Service != nil {
+		return c, err
+	}
+	f, err := ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if f.HasService() {
+		c.Service = &f.Config
+		c.Service.Ledger.Nodes = []string{c.NodeURL}
+	}
+	return c, nil
 }
 
 func readConfig(path string, readNode func(string) (*member.Config, error)) (*Config, error) {

@@ -121,12 +121,54 @@ func (o *ocspRelay) serveImported(w http.ResponseWriter, r *http.Request, q *que
 		return false
 	case err != nil || c.restored(): // The nodes would call an imported certificate unknown.
 		_, _ = w.Write(xocsp.TryLaterErrorResponse)
-	case r.Method == http.MethodPost:
-		handler.ServeHTTP(w, ocsppath.WithPath(r.WithContext(ctx), ocspPath))
 	default:
-		handler.ServeHTTP(w, r.WithContext(ctx))
+		serveOCSP(w, r.WithContext(ctx), handler)
 	}
 	return true
+}
+
+// serveUnlogged answers an OCSP request about a certificate that the log may wrongly have as good after a restore, and
+// reports whether it has. That is any certificate until the service has compared its database with the log.
+func (o *ocspRelay) serveUnlogged(w http.ResponseWriter, r *http.Request, q *question) bool {
+	if q == nil {
+		return false
+	}
+	c := o.checker.cas
+	unlogged, known := c.unlogged.of(q.issuer)
+	isUnlogged := func(id certID) bool { return entryOf(unlogged, id.Serial) != nil }
+	if known && !slices.ContainsFunc(q.ids, isUnlogged) {
+		return false
+	}
+	if !known || !c.State().Endorsed(q.issuer) {
+		_, _ = w.Write(xocsp.TryLaterErrorResponse)
+		return true
+	}
+	handler, err := o.importedResponder(q.issuer).HandlerForAny()
+	if err != nil {
+		_, _ = w.Write(xocsp.TryLaterErrorResponse)
+		return true
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)
+	defer cancel()
+	serveOCSP(w, r.WithContext(ctx), handler)
+	return true
+}
+
+// serveOCSP passes a request to one of the service's own responders.
+func serveOCSP(w http.ResponseWriter, r *http.Request, responder http.Handler) {
+	if r.Method == http.MethodPost {
+		r = ocsppath.WithPath(r, ocspPath)
+	}
+	responder.ServeHTTP(w, r)
+}
+
+// entryOf returns the entry with a serial number, or nil.
+func entryOf(entries []crl.Entry, serial *big.Int) *crl.Entry {
+	n := slices.IndexFunc(entries, func(e crl.Entry) bool { return e.Serial.Cmp(serial) == 0 })
+	if n < 0 {
+		return nil
+	}
+	return &entries[n]
 }
 
 // importedResponder returns the responder for an issuer's imported certificates.
@@ -154,12 +196,18 @@ func (o *ocspRelay) importedResponder(i *issuers.Issuer) *imported.Responder {
 
 // mirroredStatus returns what the service knows about a certificate on the ledger.
 func (j *ocspChecker) mirroredStatus(i *issuers.Issuer, serial *big.Int) (ocsp.CertStatus, error) {
+	unlogged, known := j.cas.unlogged.of(i) // These come first, as in crlSource.State.
+	if !known {
+		return ocsp.CertStatus{}, reason.New(reason.CRLNotReady, "the database has not been compared with the log")
+	}
 	state, err := j.cas.services(i).revoked.State()
 	if state == nil {
 		return ocsp.CertStatus{}, reason.New(reason.CRLNotReady, "%v", err)
 	}
-	if n := slices.IndexFunc(state.Entries, func(e crl.Entry) bool { return e.Serial.Cmp(serial) == 0 }); n >= 0 {
-		return imported.RevokedStatus(state.Entries[n].Since, state.Entries[n].Reason), nil
+	for _, entries := range [][]crl.Entry{state.Entries, unlogged} {
+		if e := entryOf(entries, serial); e != nil {
+			return imported.RevokedStatus(e.Since, e.Reason), nil
+		}
 	}
 	published, err := j.mirrored(i.Chain[0], serial)
 	return ocsp.CertStatus{Known: published, State: ocsp.Good}, err

@@ -100,7 +100,11 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := o.checker.question(r, body)
-	if r.Body = io.NopCloser(bytes.NewReader(body)); o.serveImported(w, r, q) {
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	if o.serveImported(w, r, q) {
+		return
+	}
+	if o.serveUnlogged(w, r, q) {
 		return
 	}
 	answer := o.relay(r, body, q)

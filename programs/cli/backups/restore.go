@@ -212,6 +212,10 @@ func (r *restored) saveContext(ctx context.Context) (name string, _ error) {
 func showRestored(w io.Writer, r *restored) error {
 	cli.PrintLine(w, "Restored %s.", filepath.Dir(r.config))
 	cli.PrintLines(w, append(r.aboutFiles(), r.aboutModules()...))
+	if s := r.Config.Service; s != nil && s.Organisation.ID == "" {
+		cli.PrintLine(w, "The service cannot start until you run this after the members' vote: quorate join %s",
+			input.Quote(filepath.Dir(r.config)))
+	}
 	if r.OneOfTwo {
 		cli.PrintLine(w, "Stop the other member's node too, and run quorate node continue plan.")
 	} else {

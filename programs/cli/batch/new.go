@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -132,6 +133,11 @@ func (m *making) run(r *report, _ []string) error {
 	recipients, err := m.encryption()
 	if err != nil {
 		return input.BadFlag("encrypt-to", "%w", err)
+	}
+	if len(recipients) == 0 {
+		if err := cli.CheckPlainKeysAllowed(filepath.Dir(m.keys)); err != nil {
+			return input.BadFlag("key-archive", "%w; add --passphrase-file or --encrypt-to", err)
+		}
 	}
 	return m.withRows(r.cmd, func(rows *batch.Rows) error { return m.generate(r, rows, cfg, recipients) })
 }

@@ -75,6 +75,9 @@ directory, because they open the older values. Back the directory up after each 
 The signer needs the role custodian in the contract sealed-values. See quorate contract appoint.`,
 		Example: "  quorate contract sealed key rotate --signer service.key --keys encryption-keys",
 	}, func(ctx context.Context, c *sealedvalue.Client, _ []string) (*cli.Summary, error) {
+		if err := cli.CheckPlainKeysAllowed(string(c.Keys)); err != nil {
+			return nil, input.BadFlag("keys", "%w; choose a directory outside offline/ for --keys", err)
+		}
 		id, err := c.RotateKey(ctx)
 		return cli.Summarise(map[string]any{"id": id}, "Published the encryption key %x. Back up %s now.",
 			id[:], c.Keys), err

@@ -49,7 +49,7 @@ type Written struct {
 // be running. Write reads the file back, and fails if a file that a restore needs is missing or damaged. If Write
 // fails, it leaves no file.
 func Write(ctx context.Context, config, to string, now time.Time) (*Written, error) {
-	cfg, err := installation.ReadConfig(config)
+	cfg, err := installation.ReadForBackup(config)
 	if err != nil {
 		return nil, err
 	}

@@ -17,15 +17,11 @@ import (
 // checkFolder reads the files that a restore or the next start needs, and returns the configuration. A running daemon
 // has its keys in memory, so nothing else would notice that one is gone.
 func (b *backup) checkFolder(ctx context.Context) (*installation.Config, error) {
-	cfg, err := installation.ReadConfig(b.folder.config)
+	cfg, err := installation.ReadForBackup(b.folder.config)
 	if err != nil {
 		return nil, err
 	}
 	service := cfg.Service
-	if b.folder.cfg.Unregistered() { // An applicant's service has its keys already.
-		service = new(b.folder.cfg.Config)
-		service.Ledger.Nodes = []string{cfg.NodeURL}
-	}
 	if service != nil {
 		if err := service.CheckForBackup(ctx, b.now); err != nil {
 			return nil, err
@@ -97,7 +93,7 @@ func (b *backup) verify(ctx context.Context, path string) error {
 	if err := cfg.Node.CheckKeysOf(own); err != nil {
 		return err
 	}
-	if cfg.Service == nil || len(logged.Members.Members) > 1 {
+	if cfg.Service == nil || b.folder.cfg.Unregistered() || len(logged.Members.Members) > 1 {
 		return nil // Other members may have registered a service key that this node has not seen yet.
 	}
 	return cfg.Service.CheckServiceKey(logged.Registered)
