@@ -346,7 +346,7 @@ func TestInstalledFile(t *testing.T) {
 			}
 			restarted := w.open()
 			_ = k.Renew(t.Context()) // It reports the nodes.
-			want.Issued = 0 // The keeper checks that date itself.
+			want.Issued = 0          // The keeper checks that date itself.
 			for _, k := range []*trustpolicy.Keeper{restarted, k, w.open()} {
 				if got := k.Policy().Format(); !bytes.Equal(got, want.Format()) {
 					t.Errorf("the policy in use is\n%s\nwant\n%s", got, want.Format())

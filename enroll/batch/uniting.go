@@ -32,7 +32,9 @@ func Resolve(ctx context.Context, c *client.Client, owner ledger.OrgID, id ledge
 		known && own.Owner == owner {
 		return id, err
 	}
-	nonce, found, first := continuingNonce(id), id, uint64(math.MaxUint64)
+	nonce := continuingNonce(id)
+	found := id
+	first := uint64(math.MaxUint64)
 	for rec, err := range c.Records(ctx, record.KindBatch, nil, nil) {
 		var b record.Batch
 		if err == nil {

@@ -258,7 +258,9 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	if err != nil {
 		return err
 	}
-	s.cas, s.uniting, env.Issuer = ca, enroll.UnitingOf(issuer), meter(issuer, env.Metrics)
+	s.cas = ca
+	s.uniting = enroll.UnitingOf(issuer)
+	env.Issuer = meter(issuer, env.Metrics)
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)

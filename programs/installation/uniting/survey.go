@@ -109,7 +109,9 @@ func Publishers(ctx context.Context, r record.Reader) (map[ledger.OrgID]bool, er
 
 // inventory puts the counts into words.
 func (t *tally) inventory(cas map[ledger.Hash]string) *Inventory {
-	good, suspended, revoked := t.copied[ledger.Good], t.copied[ledger.Suspended], t.copied[ledger.Revoked]
+	good := t.copied[ledger.Good]
+	suspended := t.copied[ledger.Suspended]
+	revoked := t.copied[ledger.Revoked]
 	all := good + suspended + revoked
 	return &Inventory{
 		CAs:      cas,
