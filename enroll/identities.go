@@ -18,9 +18,12 @@ import (
 const identitiesHook = "names-keys-and-holders"
 
 // Hook returns the hook that Config.Mirror must have. It records the host names of the operator's published devices,
-// and the keys and holders that the operator has certified.
+// the keys and holders that the operator has certified, and its statuses in advance.
 func Hook(operator ledger.OrgID) mirror.Hook {
 	return mirror.Hook{Name: identitiesHook, Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
+		if a, ok := e.Args.(*ledger.AdvanceStatus); ok && a.Owner == operator {
+			return tx.Set(advanceKey(a.Scope, a.Target), []byte{byte(a.Reason)})
+		}
 		p := ledger.PublicationOf(e.Args)
 		if p == nil || e.Op.Effects.Owner == nil || *e.Op.Effects.Owner != operator {
 			return nil

@@ -33,6 +33,7 @@ const (
 
 // Ledger is the part of [client.Client] that the service reads from.
 type Ledger interface {
+	Entry(ctx context.Context, index uint64) ([]byte, error)
 	Devices(ctx context.Context, ids []ledger.Hash) ([]*client.Device, error)
 	HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*client.Device, error)
 	VerifiedStatuses(ctx context.Context, indexes []uint64, at uint64) (map[uint64]*client.VerifiedStatus, error)

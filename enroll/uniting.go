@@ -77,15 +77,20 @@ func (u Uniting) markPublished(ctx context.Context, state *mirror.State, entries
 
 // Copy publishes the valid certificates at the destination, which has the devices, the CAs and the old ledger's
 // suspensions already. The others leave the ledger, and the service keeps their status as it does for imported ones.
-// left receives each valid certificate that the destination has refused. to must not activate devices.
+// left receives each valid certificate that the destination has refused. to must not activate devices. next is
+// a mirror of the destination with the [Hook], and Copy brings it up to date.
 //
 // Call Settle first. Copy can be repeated, and then tries the refused certificates again.
-func (u Uniting) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
+func (u Uniting) Copy(ctx context.Context, to Publisher, next *mirror.Mirror, left func(what, why string)) error {
 	if err := u.s.journal.write(ctx, forgetRefusals); err != nil {
 		return fmt.Errorf("preparing the journal: %w", err)
 	}
 	if err := u.translateDevices(ctx); err != nil {
 		return fmt.Errorf("recording the devices' new ids: %w", err)
+	}
+	// This comes first, because another service key would publish the certificates of a revoked one as good.
+	if err := u.restrictMissing(ctx, next, u.revokedInBulk); err != nil {
+		return err
 	}
 	copyPage := func(state *mirror.State, entries []*entry) error {
 		valid, err := u.keepRevoked(ctx, state, entries)
@@ -98,6 +103,9 @@ func (u Uniting) Copy(ctx context.Context, to Publisher, left func(what, why str
 		AND NOT EXISTS (SELECT 1 FROM moved_requests m WHERE m.id = enroll_requests.id)`
 	oldestExpiry := u.s.cfg.Now().Add(-crl.MaxLifetime) // A CRL lists a certificate once more after its expiry.
 	if err := u.s.journal.eachPage(ctx, u.s.cfg.Mirror, copyPage, notCopied, oldestExpiry.UnixMilli()); err != nil {
+		return err
+	}
+	if err := u.restrictMissing(ctx, next, u.restrictedAnywhere); err != nil {
 		return err
 	}
 	return u.reportRefusals(ctx, left)
@@ -287,7 +295,7 @@ func submitCandidates(ctx context.Context, to Publisher, all []*candidate) error
 func undecided(o client.Outcome) error {
 	switch o.Code {
 	case reason.QuotaDay, reason.QuotaTotal, reason.AllowanceUsed, reason.OrganisationState, reason.NotApplied,
-		reason.LineKeyNotActive, reason.NotTheIssuer, reason.RightMissing:
+		reason.LineKeyNotActive, reason.NotTheIssuer, reason.RightMissing, reason.ServiceKeyRevoked:
 		return reason.New(o.Code, "the new ledger refused an operator certificate")
 	}
 	return o.Err

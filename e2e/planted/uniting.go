@@ -1,6 +1,6 @@
 package main
 
-// unitingBugs lead uniting into a dead end, or undo what the owner has chosen for their keys and disks.
+// unitingBugs lead uniting into a dead end, lose a status, or undo what the owner has chosen for their keys and disks.
 var unitingBugs = []bug{
 	{"ended-applicant-stays", "an ended organisation without publications does not prevent uniting",
 		"programs/installation/joining/origin.go",
@@ -26,4 +26,24 @@ var unitingBugs = []bug{
 		"programs/installation/joining/prepare.go",
 		[]edit{{"(replaced...)", "(replaced[:0]...)"}},
 		"programs/cli/start", "TestUnitingReplacesNoLink"},
+	{"forgotten-status", "uniting keeps a status that the database lacks",
+		"enroll/unitingstatus.go",
+		[]edit{{"c.Status != ledger.Good", "false"}},
+		"programs/operator", "TestUnitingLosesNoStatus/none"},
+	{"refused-stays-good", "a status in advance reaches a refused certificate",
+		"enroll/unitingstatus.go",
+		[]edit{{"len(value) == 0", "len(value) >= 0"}},
+		"programs/operator", "TestUnitingLosesNoStatus/none"},
+	{"listed-but-good", "OCSP has what the CRL lists in advance",
+		"enroll/imported/responder.go",
+		[]edit{{"|| listed.Known", "&& listed.Known"}},
+		"programs/operator", "TestUnitingLosesNoStatus/none"},
+	{"bulk-misses-uncopied", "a bulk revocation covers what has not arrived",
+		"enroll/unitingstatus.go",
+		[]edit{{"bulk == nil", "true"}},
+		"programs/operator", "TestUnitingLosesNoStatus/ca-revoked"},
+	{"revoked-key-unites", "uniting stops for a revoked service key",
+		"programs/operator/uniting.go",
+		[]edit{{"key.Countersigned(&org)", "false"}},
+		"programs/operator", "TestUnitingLosesNoStatus/key-disabled"},
 }

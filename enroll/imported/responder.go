@@ -36,7 +36,7 @@ type ResponderConfig struct {
 	Prefix string
 	// AsOf returns the time up to which the caller knows the CA's certificates that are not imported.
 	AsOf func() time.Time
-	// Status returns the status of such a certificate, for a request that asks about both kinds.
+	// Status returns the status of such a certificate, or of one that the ledger lists in advance.
 	Status func(serial *big.Int) (ocsp.CertStatus, error)
 	Logger *slog.Logger
 }
@@ -168,9 +168,19 @@ func (s *source) Status(ctx context.Context, id ocsp.CertID) (ocsp.CertStatus, e
 	case !known:
 		return s.cfg.Status(serial)
 	case revocation == nil:
-		return ocsp.CertStatus{Known: true, State: ocsp.Good}, nil
+		return s.goodUnlessListed(serial)
 	}
 	return RevokedStatus(revocation.Time, revocation.Reason), nil
+}
+
+// goodUnlessListed returns the status of a certificate that the database has as good. The admins may have put it on the
+// CRLs with a status in advance, which only the ledger has.
+func (s *source) goodUnlessListed(serial *big.Int) (ocsp.CertStatus, error) {
+	listed, err := s.cfg.Status(serial)
+	if err != nil || listed.Known {
+		return listed, err
+	}
+	return ocsp.CertStatus{Known: true, State: ocsp.Good}, nil
 }
 
 // RevokedStatus returns the OCSP status of a certificate that a CRL lists.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
@@ -24,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/installation/disk"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/reason"
@@ -127,12 +129,11 @@ func (s *Service) Drain(ctx context.Context) error {
 	if err := cmp.Or(err, s.Keeper.Anchor(ctx), s.Keeper.Err()); err != nil {
 		return err
 	}
-	status, err := readStatus(ctx, s.Env.Ledger, s.Env.ServiceKey.KeyID(), ledger.Hash{}, nil, s.Now())
-	if err != nil {
+	// These keys must sign again.
+	if err := s.checkUnitingKey(ctx); err != nil {
 		return err
 	}
-	// These keys must sign again.
-	if err := cmp.Or(status.faults[keyCheck], s.cas.CheckKeys(), s.checkKeyQuota(ctx)); err != nil {
+	if err := s.cas.CheckKeys(); err != nil {
 		return err
 	}
 	_, head, err := s.Env.Ledger.Checkpoint(ctx)
@@ -145,14 +146,79 @@ func (s *Service) Drain(ctx context.Context) error {
 	return s.uniting.Settle(ctx)
 }
 
+// checkUnitingKey fails if the service key cannot publish the certificates. Once the destination has the key, the old
+// ledger does not count, because the admins can no longer revoke or register a key there.
+func (s *Service) checkUnitingKey(ctx context.Context) error {
+	if to := s.cas.cfg.Destination; to != nil { // The first call of Drain comes before the service is frozen.
+		registered, err := to.checkServiceKey(ctx, s.Env.ServiceKey.KeyID(), s.Now())
+		if err != nil {
+			return err
+		}
+		if registered {
+			return s.checkKeyQuota(ctx, to.Ledger)
+		}
+	}
+	status, err := readStatus(ctx, s.Env.Ledger, s.Env.ServiceKey.KeyID(), ledger.Hash{}, nil, s.Now())
+	if err != nil {
+		return err
+	}
+	if fault := status.faults[keyCheck]; fault != nil {
+		return fault
+	}
+	return s.checkKeyQuota(ctx, s.Env.Ledger)
+}
+
+// checkServiceKey reports whether a key is registered at the destination. It fails if the key is registered, but the
+// service cannot use it there.
+func (d *Destination) checkServiceKey(ctx context.Context, id ledger.Hash, now time.Time) (bool, error) {
+	key, err := d.Ledger.Registry().Key(ctx, id)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	var org record.Org
+	if _, err := record.GetterOf(ctx, d.Ledger).Into(record.KindOrg, d.Organisation[:], &org); err != nil {
+		return false, err
+	}
+	var code reason.Code
+	switch {
+	case key.Owner != d.Organisation || key.Line == nil || key.Line.Rights&ledger.RightIssue == 0:
+		code = reason.RightMissing
+	case key.Countersigned(&org):
+		code = reason.ServiceKeyRevoked
+	case !key.Line.InForce(ledger.MillisOf(now)):
+		code = reason.LineKeyNotActive
+	default:
+		return true, nil
+	}
+	return true, reason.New(code, "the new ledger refuses the service key %x; generate another with quorate key new, register it with quorate org key register --kind service, and name its file in ledger.service_key", id)
+}
+
+// CheckSwitch fails if the destination would refuse the anchor that [Switch] signs with the service key. Call it while
+// the old node can still serve statuses.
+func (s *Service) CheckSwitch(ctx context.Context) error {
+	to := s.cas.cfg.Destination
+	id := s.Env.ServiceKey.KeyID()
+	if _, err := to.checkServiceKey(ctx, id, s.Now()); err != nil {
+		return err
+	}
+	status, err := readStatus(ctx, to.Ledger, id, ledger.Hash{}, []string{"audit"}, s.Now())
+	if err != nil {
+		return err
+	}
+	return errors.Join(status.faults[keyCheck], status.faults[rightsCheck])
+}
+
 // checkKeyQuota fails if the service key's own quotas would stop uniting halfway. The key keeps them on the new
-// ledger, where it publishes all valid certificates and foreign devices at once.
-func (s *Service) checkKeyQuota(ctx context.Context) error {
+// ledger, where it publishes all valid certificates and foreign devices at once. It reads the quotas through on.
+func (s *Service) checkKeyQuota(ctx context.Context, on *client.Client) error {
 	var n uint64
 	countErr := s.Env.DB.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM foreign_devices) + count(*)
 		FROM enroll_requests WHERE refusal + revoked = 0 AND (state <> 'published' OR not_after > $1)`,
 		s.Now().UnixMilli()).Scan(&n)
-	key, err := s.Env.Ledger.Registry().Key(ctx, s.Env.ServiceKey.KeyID())
+	key, err := on.Registry().Key(ctx, s.Env.ServiceKey.KeyID())
 	if err := cmp.Or(countErr, err); err != nil || key.Line == nil || n <= min(key.Line.QuotaDay, key.Line.QuotaTotal) {
 		return err
 	}
@@ -223,7 +289,16 @@ func (s *Service) RegisterThere(ctx context.Context) error {
 			return fmt.Errorf("issuer %s: %w", i.ID, err)
 		}
 	}
-	if r.terms, err = s.keyTerms(ctx, r.org.Roles); err != nil {
+	// An earlier run may have registered the key, or the admins may have replaced a revoked one.
+	registered, err := to.checkServiceKey(ctx, s.Env.ServiceKey.KeyID(), s.Now())
+	if err != nil || registered {
+		return err
+	}
+	r.terms, err = s.keyTerms(ctx, r.org.Roles)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return reason.New(reason.CannotUnite, "neither ledger has the service key %s; register it on the new one with quorate org key register --kind service", cfg.Ledger.ServiceKey)
+	}
+	if err != nil {
 		return fmt.Errorf("reading the service key's terms: %w", err)
 	}
 	return r.register(ctx, nil, nil, serviceKey)
@@ -249,11 +324,6 @@ func (s *Service) CopyThere(ctx context.Context) error {
 	if err := s.Drain(ctx); err != nil { // The old ledger has taken transactions after the first call.
 		return err
 	}
-	// The old ledger may have an activation as suspended, so only the admins activate a device.
-	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now, NoActivation: true}
-	if err := s.uniting.Copy(ctx, publisher, to.Left); err != nil {
-		return err
-	}
 	next := mirrorConfig(cfg, to.Organisation, to.Ledger, new(atomic.Uint64), s.Log)
 	next.Dir = cfg.StatePath(nextMirrorName)
 	m, err := mirror.Open(next)
@@ -261,8 +331,10 @@ func (s *Service) CopyThere(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
-	if err := m.Sync(ctx); err != nil {
-		return fmt.Errorf("reading the new ledger's log: %w", err)
+	// The old ledger may have an activation as suspended, so only the admins activate a device.
+	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now, NoActivation: true}
+	if err := s.uniting.Copy(ctx, publisher, m, to.Left); err != nil {
+		return err
 	}
 	if err := s.copyIdentities(ctx, m); err != nil {
 		return err

@@ -69,6 +69,9 @@ func (s *Service) watchLedger(cfg *Config, ca *issuingCAs) {
 	s.Expires(func(context.Context) []daemon.Expiry {
 		return []daemon.Expiry{{Kind: "service_key", At: status.Load().keyEnds}}
 	})
+	if cfg.Destination != nil {
+		return // A frozen service signs nothing for its old ledger, which may not even know its key.
+	}
 	read := func(ctx context.Context, node *client.Client) (*ledgerStatus, error) {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()

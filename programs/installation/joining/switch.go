@@ -71,7 +71,13 @@ func (u *uniter) copy() error {
 		if err := left.sync(); err != nil {
 			return err
 		}
-		return u.ConfirmLeft(left.count)
+		if err := u.ConfirmLeft(left.count); err != nil {
+			return err
+		}
+		if service == nil {
+			return nil
+		}
+		return service.CheckSwitch(ctx)
 	})
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
@@ -15,12 +16,11 @@ import (
 // registered there. It can be repeated.
 func Statuses(ctx context.Context, cfg Config) error {
 	err := cfg.advance(ctx, func(add func(ledger.AdvanceStatus)) error {
-		get := record.GetterOf(ctx, cfg.Old)
 		certificates := cfg.publications(ctx, func(p *record.Publication, status ledger.Status) error {
 			if status == ledger.Good {
 				return nil
 			}
-			return cfg.statusesOf(get, p, add)
+			return cfg.statusesOf(ctx, p, add)
 		})
 		// A key that reports its own compromise may have had only operator certificates.
 		ours := func(user record.KeyUser) bool { return user.Owner == cfg.From }
@@ -91,13 +91,14 @@ func (cfg *Config) advance(ctx context.Context, produce func(add func(ledger.Adv
 }
 
 // statusesOf adds the statuses that keep a publication from being good on the new ledger.
-func (cfg *Config) statusesOf(get record.Getter, p *record.Publication, add func(ledger.AdvanceStatus)) error {
+func (cfg *Config) statusesOf(ctx context.Context, p *record.Publication, add func(ledger.AdvanceStatus)) error {
+	get := record.GetterOf(ctx, cfg.Old)
 	operator, err := record.ReadOperatorCertificate(get, p.LogIndex, get.BulkRevocations)
-	if operator != nil && !cfg.expired(p) {
-		add(statusLike(operator.EntryStatus, ledger.ScopeCertificate, p.TBS))
-	}
-	if operator != nil || err != nil {
+	if err != nil {
 		return err
+	}
+	if operator != nil {
+		return cfg.operatorStatus(ctx, p, operator.EntryStatus, add)
 	}
 	k, err := readKey(get, p.Key)
 	if err != nil {
@@ -128,6 +129,30 @@ func (cfg *Config) statusesOf(get record.Getter, p *record.Publication, add func
 		}
 		return err
 	}
+	return nil
+}
+
+// operatorStatus adds the status of an operator certificate. A revoked one is not published again, so its status has a
+// listing. That keeps it on CRLs which are signed without this folder's database.
+func (cfg *Config) operatorStatus(
+	ctx context.Context, p *record.Publication, old record.EntryStatus, add func(ledger.AdvanceStatus),
+) error {
+	if cfg.expired(p) {
+		return nil
+	}
+	status := statusLike(old, ledger.ScopeCertificate, p.TBS)
+	if old.Status == ledger.Revoked {
+		entry, err := cfg.Old.Entry(ctx, p.LogIndex)
+		if err != nil {
+			return fmt.Errorf("reading log entry %d: %w", p.LogIndex, err)
+		}
+		cert, err := profile.ParseOperator(ledger.PublishedIn(entry))
+		if err != nil {
+			return fmt.Errorf("reading the certificate in log entry %d: %w", p.LogIndex, err)
+		}
+		status.Listing = &ledger.CRLListing{CAKey: p.Endorser, Serial: cert.Serial, NotAfter: p.NotAfter}
+	}
+	add(status)
 	return nil
 }
 

@@ -93,7 +93,8 @@ func temporary(code reason.Code) error {
 	switch code {
 	case reason.QuotaDay, reason.QuotaTotal:
 		return reason.New(code, "ask the members for a larger quota, and then run the command again")
-	case reason.OrganisationState, reason.AllowanceUsed, reason.NotAuthorised, reason.LineKeyNotActive:
+	case reason.OrganisationState, reason.AllowanceUsed, reason.NotAuthorised, reason.LineKeyNotActive,
+		reason.ServiceKeyRevoked:
 		return reason.New(code, "")
 	}
 	return nil
