@@ -52,8 +52,9 @@ func (l lane) crowdCost() uint64 {
 // A smallLane holds the small transactions by which the members measure their waits. A flood that fills the queue
 // cannot evict them here. The zero value is an empty lane.
 type smallLane struct {
-	waiting map[waiter]smallWait
-	size    map[string]uint64 // the cost of each member's transactions
+	waiting  map[waiter]smallWait
+	size     map[string]uint64 // the cost of each member's transactions
+	arrivals uint64
 }
 
 // A waiter is an account at one member.
@@ -64,12 +65,14 @@ type waiter struct {
 
 type smallWait struct {
 	Item
-	since uint64 // the value of Queue.events at its arrival
+	arrival uint64
 }
+
+func (w smallWait) compare(v smallWait) int { return cmp.Compare(w.arrival, v.arrival) }
 
 // add records a transaction for its account and the member in Item.OldestAt. It takes no more from a member than
 // makes a crowd, because that member excuses the wait of the rest.
-func (l *smallLane) add(it Item, now uint64) {
+func (l *smallLane) add(it Item) {
 	if l.waiting == nil {
 		l.waiting = map[waiter]smallWait{}
 		l.size = map[string]uint64{}
@@ -82,7 +85,8 @@ func (l *smallLane) add(it Item, now uint64) {
 	if l.size[who.member] >= it.lane().crowdCost() {
 		return
 	}
-	l.waiting[who] = smallWait{it, now}
+	l.arrivals++
+	l.waiting[who] = smallWait{it, l.arrivals}
 	l.size[who.member] += it.cost()
 }
 
@@ -95,22 +99,30 @@ func (l *smallLane) remove(who waiter) {
 	delete(l.waiting, who)
 }
 
-// served forgets an account that has a transaction in a block, which restarts its waits at all members.
-func (l *smallLane) served(account Sender) {
+// served removes a transaction that is in a block. The others of its account go to the end of the lane. They keep their
+// order, because one key could otherwise take all of the account's turns.
+func (l *smallLane) served(it *Item) {
+	var others []smallWait
 	for member := range l.size {
-		l.remove(waiter{member, account})
+		who := waiter{member, it.account()}
+		if w, ok := l.waiting[who]; ok && w.ID != it.ID {
+			others = append(others, w)
+		}
+		l.remove(who)
+	}
+	slices.SortFunc(others, smallWait.compare)
+	for _, w := range others {
+		l.add(w.Item)
 	}
 }
 
 // giveLaneTurn adds one valid transaction of each account in a small lane, in the order of their arrival, until the
 // next would raise the block's cost above limit.
 func (b *filling) giveLaneTurn(l *smallLane, limit uint64) error {
-	byArrival := slices.SortedFunc(maps.Values(l.waiting), func(x, y smallWait) int {
-		return cmp.Compare(x.since, y.since)
-	})
+	byArrival := slices.SortedFunc(maps.Values(l.waiting), smallWait.compare)
 	for _, w := range byArrival {
 		who := waiter{w.OldestAt, w.account()}
-		if l.waiting[who].ID != w.ID || b.passesOver(w.Sender) {
+		if l.waiting[who].arrival != w.arrival || b.passesOver(w.Sender) {
 			continue
 		}
 		if b.cost+w.cost() > limit || !b.fits(&w.Item) {

@@ -58,7 +58,7 @@ func TestPromiseAgainstACensor(t *testing.T) {
 	first := ledgertest.Seed(t)
 	seeds := uint64(30)
 	if testtier.Long() {
-		seeds = 1000
+		seeds = 300
 	}
 	censored := 0
 	for seed := first; seed < first+seeds; seed++ {

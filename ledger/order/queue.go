@@ -184,8 +184,7 @@ func (q *Queue) insert(it Item) {
 		return
 	}
 	if it.lane() != largeLane {
-		q.events++
-		q.small[it.lane()].add(it, q.events)
+		q.small[it.lane()].add(it)
 		return
 	}
 	account := leaf.account()

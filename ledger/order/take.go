@@ -242,7 +242,7 @@ func (b *filling) fits(it *Item) bool {
 // add moves a transaction from the queue to the block.
 func (b *filling) add(it *Item) {
 	b.queue.remove(it.ID)
-	b.queue.small[it.lane()].served(it.account())
+	b.queue.small[it.lane()].served(it)
 	b.items = append(b.items, *it)
 	b.bytes += uint64(len(it.Raw))
 	b.weight += it.Weight
