@@ -106,7 +106,11 @@ func (s *Service) authenticateImported(ctx context.Context, cert *x509.Certifica
 	if err := checkValidity(cert, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	if err := checkStatus("the certificate", statusOf(found[i].Revocation)); err != nil {
+	status, err := s.local.withAdvance(cert, found[i].Revocation)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkStatus("the certificate", status); err != nil {
 		return nil, err
 	}
 	e := s.importedEntry(found[i])

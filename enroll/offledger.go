@@ -1,7 +1,9 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"slices"
 	"time"
@@ -45,13 +47,85 @@ func (l localStatuses) revocation(ctx context.Context, e *entry) (*imported.Revo
 func (l localStatuses) status(ctx context.Context, e *entry) (ledger.Status, error) {
 	if e.offLedger() {
 		revocation, err := l.revocation(ctx, e)
-		return statusOf(revocation), err
+		if err != nil {
+			return ledger.NoStatus, err
+		}
+		return l.withAdvance(e.cert, revocation)
 	}
 	verified, err := read(ctx, l.s.statuses, e.logIndex)
 	if err != nil {
 		return ledger.NoStatus, err
 	}
 	return verified.Status, l.s.checkAge(verified.AsOf)
+}
+
+// withAdvance returns the status of a certificate that the ledger lacks. That is the worse of its stored revocation,
+// which may be nil, and the status that the admins have given it in advance.
+func (l localStatuses) withAdvance(cert *x509.Certificate, stored *imported.Revocation) (ledger.Status, error) {
+	var advance *imported.Revocation
+	err := l.s.cfg.Mirror.Read(func(state *mirror.State) (err error) {
+		advance, err = advanceOf(state, cert)
+		return err
+	})
+	if err != nil {
+		return ledger.NoStatus, unavailable(err)
+	}
+	return max(statusOf(stored), statusOf(advance)), nil
+}
+
+// advanceOf returns the worse of the statuses in advance for a certificate and for its key, or nil if there is none.
+// The result has no time.
+func advanceOf(state *mirror.State, cert *x509.Certificate) (*imported.Revocation, error) {
+	var worst *imported.Revocation
+	for _, key := range [][]byte{
+		advanceKey(ledger.ScopeKey, ledger.Sum(cert.RawSubjectPublicKeyInfo)),
+		advanceKey(ledger.ScopeCertificate, ledger.Sum(cert.RawTBSCertificate)),
+	} {
+		value, err := state.Get(identitiesHook, key)
+		if err != nil {
+			return nil, err
+		}
+		if len(value) > 0 && statusOf(worst) != ledger.Revoked {
+			worst = &imported.Revocation{Reason: int(value[0])}
+		}
+	}
+	return worst, nil
+}
+
+// followAdmins revokes the certificates that the ledger lacks, if the admins have revoked them there in advance, or
+// have revoked everything of their CA or of the organisation.
+func (l localStatuses) followAdmins(ctx context.Context) error {
+	page := func(state *mirror.State, entries []*entry) error {
+		reasons := map[string]int{}
+		for _, e := range entries {
+			cert, err := x509.ParseCertificate(e.der)
+			if err != nil {
+				return err
+			}
+			advance, err := advanceOf(state, cert)
+			if err != nil {
+				return err
+			}
+			ca := ledger.Sum(l.s.cfg.CAs().Chains[e.issuer][0].RawSubjectPublicKeyInfo)
+			switch {
+			case statusOf(advance) == ledger.Revoked:
+				reasons[e.id] = cmp.Or(advance.Reason, reasonPrivilegeWithdrawn)
+			case state.RevokesAll(l.s.cfg.Operator, ca):
+				reasons[e.id] = reasonPrivilegeWithdrawn
+			}
+		}
+		if len(reasons) == 0 {
+			return nil
+		}
+		return l.s.journal.write(ctx, func(t *store.Tx) {
+			for id, why := range reasons {
+				t.Change(`UPDATE enroll_requests SET revoke_for = $2 WHERE id = $1 AND revoked + revoke_for = 0`,
+					id, why)
+			}
+		})
+	}
+	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, page, `id IN (SELECT id FROM enroll_requests
+		WHERE log_index = 0 AND not_after > $2 AND revoked + revoke_for = 0)`, l.s.cfg.Now().UnixMilli())
 }
 
 // send is the part of Service.revoke that makes the revocations final. The service lists by itself those that its

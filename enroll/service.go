@@ -178,6 +178,10 @@ func (s *Service) Run(ctx context.Context) {
 			daemon.Every(ctx, s.cfg.Logger, "check the devices of certificates that the ledger lacks", time.Minute,
 				s.local.followDevices)
 		})
+		wg.Go(func() {
+			daemon.Every(ctx, s.cfg.Logger, "revoke certificates that the ledger lacks", time.Minute,
+				s.local.followAdmins)
+		})
 	}
 	wg.Wait()
 	s.foreignDevices.Stop()

@@ -57,3 +57,15 @@ func (s *State) bulkRevocationOf(origin *ledger.Effects) *ledger.BulkRevocationE
 	}
 	return nil
 }
+
+// RevokesAll reports whether a bulk revocation from the index 0 has revoked an organisation, or the CA with the key id
+// ca. Such a revocation is also meant for the certificates that are older than the log.
+func (s *State) RevokesAll(owner ledger.OrgID, ca ledger.Hash) bool {
+	origin := &ledger.Effects{Owner: &owner, Endorser: &ca, Evidence: ledger.EvidenceChain}
+	for _, entry := range s.bulk {
+		if entry.Effects.BulkRevocationCovering(entry.Index, 0, origin) != nil {
+			return true
+		}
+	}
+	return false
+}

@@ -155,6 +155,34 @@ func searchLostStatus(m *unitingRig, bulk *ledger.BulkRevocation) {
 			t.Errorf("%s has the OCSP status %d", c.name, got)
 		}
 	}
+	if bulk == nil {
+		m.revokeLeftBehind(cases)
+	}
+}
+
+// revokeLeftBehind checks that the admins' revocations after uniting reach the certificates that have stayed behind.
+func (m *unitingRig) revokeLeftBehind(cases []*statusCase) {
+	refused := map[string]holder{}
+	for _, c := range cases {
+		if c.fate == "refused" {
+			refused[c.when] = c.holder
+		}
+	}
+	_, err := m.s.Env.Issuer.Authenticate(m.t.Context(), refused["after"].Certificate)
+	if err == nil {
+		m.t.Error("a certificate that is revoked in advance can still renew")
+	}
+	testkit.Must(m.s.Env.Issuer.Authenticate(m.t.Context(), refused["never"].Certificate))
+
+	m.revokeInBulk(ledger.BulkRevocation{Scope: ledger.ScopeCA})
+	testkit.Check(m.t, m.s.Env.Mirror.Sync(m.t.Context()))
+	m.stop() // A new service looks at once.
+	m.s = testkit.Must(operator.Start(m.t.Context(), m.moved(), m.options()))
+	until(m.t, "the service has a CRL", func() bool {
+		status, _ := fetch(m.t, m.web(), http.MethodGet, cases[0].CRLDistributionPoints[0])
+		return status == http.StatusOK
+	})
+	m.await(refused["never"], privilegeWithdrawn)
 }
 
 // revokeInBulk revokes the CA, the service key or the organisation on the new ledger. If that disables the service key,
