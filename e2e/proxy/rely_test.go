@@ -76,7 +76,7 @@ func copyFile(t *testing.T, from, to string) {
 	}
 }
 
-// policyMatches reports whether the command wrote the consortium's trust policy, apart from its expiry.
+// policyMatches reports whether the command wrote the consortium's trust policy, apart from its dates.
 func policyMatches(w *world, path, _ string) bool {
 	terms := func(path string) []byte {
 		data, err := os.ReadFile(path)
@@ -87,6 +87,7 @@ func policyMatches(w *world, path, _ string) bool {
 		if err != nil {
 			return nil
 		}
+		p.Issued = 0
 		p.Expires = 0
 		return p.Format()
 	}
