@@ -51,19 +51,26 @@ type response struct {
 func Intercept(t testing.TB, cmd *exec.Cmd, before func(Change) bool) error {
 	t.Helper()
 	caller := unix.Gettid()
-	var listener int
-	started := make(chan error)
+	var listener, starter int
+	filtered := make(chan error)
+	started := make(chan error, 1)
 	exited := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread() // A thread cannot drop its filter, so it must end with this goroutine.
+		starter = unix.Gettid()
 		var err error
-		listener, err = startFiltered(cmd, caller)
+		listener, err = installFilter(caller)
+		filtered <- err
+		if err != nil {
+			return
+		}
+		err = cmd.Start()
 		started <- err
 		if err == nil {
 			exited <- cmd.Wait()
 		}
 	}()
-	err := <-started
+	err := <-filtered
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skipf("the test needs seccomp as in Linux 5.19: %v", err)
 	}
@@ -71,11 +78,30 @@ func Intercept(t testing.TB, cmd *exec.Cmd, before func(Change) bool) error {
 		t.Fatalf("intercepting %s: %v", cmd.Path, err)
 	}
 	defer unix.Close(listener)
-	for len(exited) == 0 {
+
+	// The filter also stops the thread that starts cmd, when it flushes the go command's log of opened files. It holds
+	// that log's lock then, so the program's calls must wait until the start is over.
+	var waiting []notification
+	for len(started) == 0 {
 		n, ok := receive(listener)
-		if !ok {
+		if ok && int(n.thread) == starter {
+			proceed(listener, n)
+		} else if ok {
+			waiting = append(waiting, n)
+		}
+	}
+	if err := <-started; err != nil {
+		t.Fatalf("starting %s: %v", cmd.Path, err)
+	}
+	for len(exited) == 0 {
+		if len(waiting) == 0 {
+			if n, ok := receive(listener); ok {
+				waiting = append(waiting, n)
+			}
 			continue
 		}
+		n := waiting[0]
+		waiting = waiting[1:]
 		if change := n.change(); change.Path != "" && !before(change) {
 			_ = cmd.Process.Kill() // It may have exited.
 			break
@@ -103,8 +129,9 @@ func enterNamespaces(thread int) error {
 	return nil
 }
 
-// startFiltered starts cmd in the namespaces of a thread, and returns the descriptor that reports its system calls.
-func startFiltered(cmd *exec.Cmd, thread int) (listener int, _ error) {
+// installFilter moves the calling thread to the namespaces of another. It returns the descriptor that reports the
+// system calls of the calling thread and of its children.
+func installFilter(thread int) (listener int, _ error) {
 	if err := enterNamespaces(thread); err != nil {
 		return 0, err
 	}
@@ -136,7 +163,7 @@ func startFiltered(cmd *exec.Cmd, thread int) (listener int, _ error) {
 	if errno != 0 {
 		return 0, fmt.Errorf("installing the seccomp filter: %w: %w", errors.ErrUnsupported, errno)
 	}
-	return int(fd), cmd.Start()
+	return int(fd), nil
 }
 
 // receive waits a moment for the next system call.
