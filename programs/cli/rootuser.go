@@ -53,7 +53,7 @@ func refuseRootByOut(cmd *cobra.Command) error {
 			continue
 		}
 		if uid, _, _ := ownerOf(info); uid != 0 && uid != root {
-			return input.Usage(fmt.Errorf("%s is another user's link, which root does not follow; choose another --out", path))
+			return RefuseRoot(cmd, path)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ func TestRootFollowsNoUsersLink(t *testing.T) {
 	if err := os.Lchown(l.path("state"), 54321, 54321); err != nil {
 		t.Skipf("the test needs root: %v", err)
 	}
-	l.run(cli.ExitUsage, "another user's link", "device", "new", "--org", "acme", "--serial", "ACME-1",
+	l.run(cli.ExitUsage, "state belongs to .*sudo -u", "device", "new", "--org", "acme", "--serial", "ACME-1",
 		"--out", l.path("state/device"))
 	l.wantAbsent("private/device")
 }
