@@ -225,7 +225,8 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 				yield(nil, reason.New(reason.BadCertificateFile, "the stream has binary data; convert it to PEM"))
 				return
 			}
-			begin, end := strings.Contains(line, pemBegin), strings.Contains(line, "-----END ")
+			begin := strings.Contains(line, pemBegin)
+			end := strings.Contains(line, "-----END ")
 			// BEGIN is valid only outside a block, and END only inside one.
 			if begin == inside && (begin || end) {
 				yield(nil,

@@ -41,10 +41,12 @@ func SPKI(pub crypto.PublicKey) ([]byte, error) {
 	if !sm2.IsSM2PublicKey(pub) {
 		return mldsax509.MarshalPKIXPublicKey(pub)
 	}
-	key, point := pub.(*ecdsa.PublicKey), make([]byte, 65)
+	key := pub.(*ecdsa.PublicKey)
+	point := make([]byte, 65)
 	point[0] = 4 // uncompressed
 	//lint:ignore SA1019 PublicKey.Bytes supports only the NIST curves.
-	x, y := key.X, key.Y
+	x := key.X
+	y := key.Y
 	x.FillBytes(point[1:33])
 	y.FillBytes(point[33:])
 	return asn1.Marshal([]any{sm2Identifier(), asn1.BitString{Bytes: point, BitLength: 8 * len(point)}})

@@ -81,7 +81,8 @@ func (t *transport) isConfigured(node string) bool { return slices.Contains(t.co
 
 // send sends a request to one node, unless the client would not accept that node's answer.
 func (t *transport) send(ctx context.Context, node string, r request) ([]byte, error) {
-	configured, announcedInUse := t.isConfigured(node), t.nodes.Count() > len(t.cfg.Nodes)
+	configured := t.isConfigured(node)
+	announcedInUse := t.nodes.Count() > len(t.cfg.Nodes)
 	if configured && !announcedInUse {
 		return t.exchange(ctx, node, r)
 	}

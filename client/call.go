@@ -82,7 +82,8 @@ func (r *CallResult) Err() error {
 func callResult(v ledger.Verdict) (r CallResult, err error) {
 	r = CallResult{Code: v.Code, LogIndex: v.LogIndex}
 	if v.Call != nil {
-		r.Message, r.Work = v.Call.Message, v.Call.Work
+		r.Message = v.Call.Message
+		r.Work = v.Call.Work
 		r.Result, err = decodeValue(v.Call.Result)
 	}
 	return r, err
@@ -184,7 +185,8 @@ func (c *Caller) cosigned(ctx context.Context, call *ledger.Call, keys []crypto.
 // does not stop the others. Codes and indexes are verified, and the other fields are not. After an error, it returns
 // the results so far; the next transaction may or may not have been executed.
 func (c *Caller) CallMany(ctx context.Context, calls []*ledger.Call) (results []CallResult, err error) {
-	bodies, work := callBodies(calls), cmp.Or(c.Work, firstGuess)
+	bodies := callBodies(calls)
+	work := cmp.Or(c.Work, firstGuess)
 	for i, body := range bodies {
 		if len(body) > ledger.MaxBody {
 			return nil, reason.New(reason.TooLarge, "call %d has %d bytes, at most %d", i+1, len(body), ledger.MaxBody)
@@ -253,7 +255,8 @@ func fitting(bodies [][]byte, work uint64) [][]byte {
 	bodies = bodies[:min(len(bodies), ledger.MaxOperations, max(1, int(contract.MaxBlockWork/work)))]
 	size := ledger.SignatureRoom
 	for i, body := range bodies {
-		if size += len(body) + perItem; size > ledger.MaxSubmission && i > 0 {
+		size += len(body) + perItem
+		if size > ledger.MaxSubmission && i > 0 {
 			return bodies[:i]
 		}
 	}

@@ -63,7 +63,8 @@ func fetchEarlierChanges(ctx context.Context, c *Client, p *certificateVerifier)
 		if len(out.Changes) == 0 {
 			return untrusted("the node reports more changes but lists none")
 		}
-		pub, before := out.Publication, out.Changes[0].LogIndex
+		pub := out.Publication
+		before := out.Changes[0].LogIndex
 		raw, err := c.transport.do(ctx, http.MethodGet, c.transport.v1("/history/certificate/%d?before=%d",
 			pub.LogIndex, before), "", nil)
 		if err != nil {
@@ -80,7 +81,8 @@ func fetchEarlierChanges(ctx context.Context, c *Client, p *certificateVerifier)
 		if len(page.Changes) == 0 || last >= before {
 			return untrusted("the node did not return the changes before entry %d", before)
 		}
-		out.Changes, out.MoreChanges = append(page.Changes, out.Changes...), page.MoreChanges
+		out.Changes = append(page.Changes, out.Changes...)
+		out.MoreChanges = page.MoreChanges
 		size += len(raw)
 	}
 	return nil
@@ -99,7 +101,8 @@ func (p *certificateVerifier) prove() error {
 	key := ""
 	if cert, err := profile.Read(p.der); err == nil {
 		id := ledger.Sum(cert.SPKI)
-		p.cert, key = cert, hex.EncodeToString(id[:])
+		p.cert = cert
+		key = hex.EncodeToString(id[:])
 	}
 	if out.Certificate != hex.EncodeToString(sum[:]) || out.Key != key {
 		return untrusted("the history is for a different certificate")
@@ -149,7 +152,9 @@ func (p *certificateVerifier) published() (*record.CertificateInfo, error) {
 		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist",
 			s.Size, out.Published.Size-1)
 	}
-	out.Verified, out.AsOf, out.Size = s, s.AsOf, s.Size
+	out.Verified = s
+	out.AsOf = s.AsOf
+	out.Size = s.Size
 	info := &record.CertificateInfo{EntryStatus: record.EntryStatus{Status: s.Status}}
 	if err := s.CheckCause(&out.Published.Effects); err != nil {
 		return nil, err
@@ -245,7 +250,8 @@ func (p *certificateVerifier) refusal(r *wire.Refused) error {
 	if env.Tx.Bodies[r.Position] != ledger.Sum(body) || code.OK() || code != r.Code {
 		return untrusted("operation %d of entry %d does not match the reported rejection", r.Position, r.LogIndex)
 	}
-	r.Reason, r.Sentence = code.String(), reason.Of(code).Sentence
+	r.Reason = code.String()
+	r.Sentence = reason.Of(code).Sentence
 	return nil
 }
 

@@ -229,7 +229,10 @@ const listingTurn = time.Second
 // Config.Wait.
 func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
-		after, size, waited, turnEnds := after, 0, time.Duration(0), listingTurn
+		after := after
+		size := 0
+		waited := time.Duration(0)
+		turnEnds := listingTurn
 		for {
 			var records []record.Record
 			var more bool
@@ -242,7 +245,8 @@ func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []
 					return err
 				},
 			})
-			size, waited = size+len(raw), waited+time.Since(asked)
+			size = size + len(raw)
+			waited = waited + time.Since(asked)
 			if err == nil && more && (size > c.maxListing || waited > c.cfg.Wait) {
 				err = untrusted("the list of records did not end after %d bytes and %v",
 					size, waited.Round(time.Second))
@@ -280,7 +284,8 @@ func parseRecords(raw, prefix, after []byte) (records []record.Record, more bool
 		if err1 != nil || err2 != nil || !bytes.HasPrefix(k, prefix) || (after != nil && bytes.Compare(k, after) <= 0) {
 			return nil, false, untrusted("the records do not match the request or are out of order")
 		}
-		records, after = append(records, record.Record{Key: k, Value: v}), k
+		records = append(records, record.Record{Key: k, Value: v})
+		after = k
 	}
 	return records, page.More, nil
 }

@@ -40,9 +40,11 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 		Reason: ledger.KeyCompromise,
 		SPKI:   of.spki,
 	}
-	channel, send := c.Channel, c.Transact
+	channel := c.Channel
+	send := c.Transact
 	if c.Trust() == nil {
-		channel, send = c.unverifiedChannel, c.submitUnverified
+		channel = c.unverifiedChannel
+		send = c.submitUnverified
 	}
 	id, err := channel(ctx)
 	if err != nil {
@@ -70,7 +72,8 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 // entry for a repeated report, so the node's refusal proves nothing by itself.
 func (of *Compromise) proved(ctx context.Context, c *Client) bool {
 	ctx = WithAnnounced(ctx) // A status proof decides.
-	get, key := record.GetterOf(ctx, c), of.key.KeyID()
+	get := record.GetterOf(ctx, c)
+	key := of.key.KeyID()
 	unproven, _ := record.UnprovenIDs(get, key) // The records only say where to look.
 	for _, id := range append([]ledger.Hash{key}, unproven...) {
 		if k, _ := record.ReadKey(get, id); k != nil && len(k.Certificates) > 0 {

@@ -120,7 +120,8 @@ func (cs Contracts) QueryAll(ctx context.Context, name, query string, arguments 
 					return
 				}
 			}
-			if page.After = next; next == "" {
+			page.After = next
+			if next == "" {
 				return
 			}
 		}
@@ -216,7 +217,8 @@ func (cs Contracts) history(
 				}
 				before = &e
 			}
-			if from = page.Next; from == 0 || len(page.Entries) == 0 {
+			from = page.Next
+			if from == 0 || len(page.Entries) == 0 {
 				break
 			}
 		}

@@ -102,7 +102,8 @@ func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error
 	var hashes []ledger.Hash
 	for i, d := range out {
 		if d == nil || d.Certificate(ders[i]) == nil {
-			missing, hashes = append(missing, i), append(hashes, ledger.Sum(ders[i]))
+			missing = append(missing, i)
+			hashes = append(hashes, ledger.Sum(ders[i]))
 		}
 	}
 	unproven, err := c.Devices(ctx, hashes)
@@ -176,7 +177,8 @@ func findMissing(ctx context.Context, c *Client, ids []ledger.Hash, devices []*D
 		var at []int
 		for i, d := range devices {
 			if d == nil {
-				missing, at = append(missing, ids[i]), append(at, i)
+				missing = append(missing, ids[i])
+				at = append(at, i)
 			}
 		}
 		if len(missing) == 0 {
@@ -184,7 +186,8 @@ func findMissing(ctx context.Context, c *Client, ids []ledger.Hash, devices []*D
 		}
 		found, _ := freshDevices(ctx, other, missing) // After a failure, the first answer remains.
 		for i, d := range found {
-			if devices[at[i]] = d; d != nil {
+			devices[at[i]] = d
+			if d != nil {
 				c.transport.nodes.Prefer(other.transport.nodes.First())
 			}
 		}
@@ -239,7 +242,8 @@ func fetchDevices(ctx context.Context, c *Client, ids []ledger.Hash) ([]*Device,
 	if err := json.Unmarshal(raw, &got); err != nil || len(got.Devices) != len(ids) {
 		return nil, untrusted("asked for %d devices, got %d", len(ids), len(got.Devices))
 	}
-	trust, out := tlog.CachingVerifier(c.Following(ctx)), make([]*Device, len(ids))
+	trust := tlog.CachingVerifier(c.Following(ctx))
+	out := make([]*Device, len(ids))
 	for i, reported := range got.Devices {
 		if len(reported.Certificates) == 0 {
 			continue
@@ -291,13 +295,15 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 	if id != d.Key && (id != d.ID || !claimed) && !listed {
 		return nil, untrusted("asked for device %x, got another", id)
 	}
-	d.Holder, d.LastEvent = d.Owner, d.Certificates[0].LogIndex
+	d.Holder = d.Owner
+	d.LastEvent = d.Certificates[0].LogIndex
 	if reported.Lifecycle != nil {
 		index, _, holder, err := d.event(trust, reported.Lifecycle)
 		if err != nil {
 			return nil, err
 		}
-		d.Holder, d.LastEvent = holder, index
+		d.Holder = holder
+		d.LastEvent = index
 	}
 	if reported.Activation == nil {
 		return d, nil
@@ -311,7 +317,8 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 		return nil, untrusted("entry %d is not the holder's activation", index)
 	}
 	d.Activation, err = d.status(trust, reported.Activation)
-	d.ActivationIndex, d.Independent = index, activation.Independent && holder != d.Owner &&
+	d.ActivationIndex = index
+	d.Independent = activation.Independent && holder != d.Owner &&
 		d.Activation != ledger.Revoked
 	for i, c := range d.Certificates {
 		if d.Independent && (i == 0 || c.LogIndex < index) && c.Effects.FirstStatus() != ledger.Revoked {
@@ -360,7 +367,8 @@ func (d *Device) addForeign(trust tlog.NoteVerifier, reported *wire.ProvedEntry)
 	if err != nil {
 		return err
 	}
-	a, n := ledger.ForeignIn(entry), len(d.Certificates)
+	a := ledger.ForeignIn(entry)
+	n := len(d.Certificates)
 	if a == nil || n > 0 && (a.ID() != d.Key || proof.Index <= d.Certificates[n-1].LogIndex) {
 		return untrusted("entry %d does not publish this foreign device, or is out of order", proof.Index)
 	}
@@ -415,7 +423,8 @@ func (d *Device) event(
 	if _, ok := args.(ledger.LifecycleStep); !ok || effects.Device == nil || *effects.Device != d.ID {
 		return 0, nil, holder, untrusted("entry %d is not a lifecycle event of this device", proof.Index)
 	}
-	if holder = d.Owner; effects.HolderID != nil {
+	holder = d.Owner
+	if effects.HolderID != nil {
 		holder = *effects.HolderID
 	}
 	return proof.Index, args, holder, nil

@@ -19,7 +19,8 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 	if err == nil {
 		return first, nil
 	}
-	asked, doubting := 1, false
+	asked := 1
+	doubting := false
 	for last := err; ; {
 		_, over := errors.AsType[retriesExhausted](last)
 		if over || asked >= c.transport.nodes.Count() || errors.Is(last, ErrNoNode) ||
@@ -35,7 +36,8 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 		}
 		c.transport.nodes.Prefer(at + asked)
 		var v T
-		if v, last = ask(); last == nil {
+		v, last = ask()
+		if last == nil {
 			return v, nil
 		}
 		asked++
@@ -83,7 +85,8 @@ func withFreshest[T any](c *Client, asOf func(T) time.Time, ask func() (T, error
 		}
 		now := c.cfg.Now()
 		if age := now.Sub(asOf(v)); c.transport.nodes.Behind(asOf(v), now) || c.cfg.MaxAge > 0 && age > c.cfg.MaxAge {
-			old, err = append(old, v), reason.New(reason.Stale, "as of %s ago", age.Round(time.Second))
+			old = append(old, v)
+			err = reason.New(reason.Stale, "as of %s ago", age.Round(time.Second))
 		}
 		return v, err
 	})

@@ -98,7 +98,9 @@ func (f *Follower) Next(ctx context.Context, wait time.Duration) (*Followed, err
 	if err != nil {
 		return nil, err
 	}
-	f.begun, f.edge, f.origin = true, s.edge, s.origin
+	f.begun = true
+	f.edge = s.edge
+	f.origin = s.origin
 	return &s.Followed, nil
 }
 

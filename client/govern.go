@@ -144,7 +144,8 @@ func (gov Governance) proposal(ctx context.Context, index uint64) (*wire.Proposa
 // votes verifies the votes on a proposal and returns the decision, which is empty if there is none. It counts each
 // member once.
 func (p *prover) votes(reported *wire.ProposalPage) (decision string, err error) {
-	last, voted := reported.Proposal.LogIndex, map[uint64]bool{}
+	last := reported.Proposal.LogIndex
+	voted := map[uint64]bool{}
 	for i := range reported.Votes {
 		v := &reported.Votes[i]
 		if err := p.entry(v); err != nil {
@@ -161,7 +162,8 @@ func (p *prover) votes(reported *wire.ProposalPage) (decision string, err error)
 		for _, n := range v.Vote.Members {
 			voted[n] = v.Vote.Choice == ledger.Approve.String()
 		}
-		last, decision = v.LogIndex, v.Vote.Decision
+		last = v.LogIndex
+		decision = v.Vote.Decision
 	}
 	if decision == ledger.Approved.String() {
 		approvals := uint64(0)

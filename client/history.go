@@ -120,7 +120,8 @@ func (h *historyVerifier) prove(device string) (err error) {
 		if e.Lifecycle.Device != device || e.Lifecycle.Owner != out.Owner {
 			return untrusted("entry %d is for a different device or owner", e.LogIndex)
 		}
-		out.Holder, out.Next = e.Lifecycle.Holder, e.LogIndex
+		out.Holder = e.Lifecycle.Holder
+		out.Next = e.LogIndex
 		out.Retired = out.Retired || e.Lifecycle.Step == ledger.OpRetire.String()
 	}
 	for _, id := range append([]string{out.Owner, out.Holder}, holders(out.Lifecycle)...) {
@@ -175,7 +176,8 @@ func (h *historyVerifier) organisations() error {
 // certificates verifies the certificates and their statuses, and that the first lifecycle event follows the first
 // certificate.
 func (h *historyVerifier) certificates(device string) error {
-	out, claimed := h.out, false
+	out := h.out
+	claimed := false
 	for i := range out.History.Certificates {
 		c := &out.History.Certificates[i]
 		if err := h.entry(&c.Publication); err != nil {
@@ -246,7 +248,8 @@ func (h *historyVerifier) statusOf(
 // asOf keeps the time and tree size of the oldest status proof, which bound the freshness of the whole history.
 func (l *VerifiedHistory) asOf(s *verify.VerifiedStatus) {
 	if len(l.Certificates)+len(l.Activations) == 1 || s.AsOf.Before(l.AsOf) {
-		l.AsOf, l.Size = s.AsOf, s.Size
+		l.AsOf = s.AsOf
+		l.Size = s.Size
 	}
 }
 

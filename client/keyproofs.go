@@ -41,7 +41,8 @@ func proveKeys(ctx context.Context, a keyAnswer, queries []KeyQuery, which []int
 	}
 	var proofs []keyProof
 	for _, i := range which {
-		q, report := queries[i], &a.reports[i]
+		q := queries[i]
+		report := &a.reports[i]
 		if report.Record == "" {
 			if err := proveAdvance(ctx, a.node, q, report.Advance); err != nil {
 				return nil, err

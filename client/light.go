@@ -43,7 +43,8 @@ func (c *Client) QuorumRevocations(ctx context.Context, hash ledger.Hash) ([]uin
 		// The node may be ahead of the epoch.
 		for index := range slices.Chunk(channel.QuorumRevocations[:len(channel.QuorumRevocations)/8*8], 8) {
 			digest.Write(index)
-			if indexes = append(indexes, binary.BigEndian.Uint64(index)); ledger.Hash(digest.Sum(nil)) == hash {
+			indexes = append(indexes, binary.BigEndian.Uint64(index))
+			if ledger.Hash(digest.Sum(nil)) == hash {
 				return indexes, nil
 			}
 		}

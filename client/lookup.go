@@ -44,7 +44,8 @@ func (p *LookupResult) add(r *nodeResult) {
 	case r.doubt != nil:
 		p.Doubt = r.doubt
 	case r.absent == nil:
-		p.Found, p.Err = r.found, r.err
+		p.Found = r.found
+		p.Err = r.err
 	default:
 		needed := r.absent.set.Policy(0).F() + 1
 		if len(p.Absent) == 0 {
@@ -82,7 +83,8 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 	if len(pending) == 0 {
 		return out, nil
 	}
-	answered, failure := false, error(nil)
+	answered := false
+	failure := error(nil)
 	for part := range slices.Chunk(pending, ledger.MaxOperations) {
 		if err := lookupPart(ctx, c, nodeLookup{ders: ders, names: names, fresh: fresh}, part, out); err != nil {
 			failure = err
@@ -101,15 +103,18 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, out []LookupResult) (failure error) {
 	var pending atomic.Pointer[[]int]
 	pending.Store(&which)
-	answered, notAllowed := false, error(nil)
+	answered := false
+	notAllowed := error(nil)
 	for a := range failover.Ask(ctx, c.transport.nodes,
 		0, func(ctx context.Context, node int) (map[int]*nodeResult, error) {
 			one := query
-			one.c, one.out = c.with(c.transport.url(node)), map[int]*nodeResult{}
+			one.c = c.with(c.transport.url(node))
+			one.out = map[int]*nodeResult{}
 			return one.out, one.lookup(ctx, *pending.Load())
 		}) {
 		if a.Err != nil {
-			if failure = moreInformative(failure, a.Err); errors.Is(a.Err, ErrNotAllowed) {
+			failure = moreInformative(failure, a.Err)
+			if errors.Is(a.Err, ErrNotAllowed) {
 				notAllowed = a.Err
 			}
 			continue
@@ -117,7 +122,8 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 		answered = true
 		var left []int
 		for _, i := range *pending.Load() {
-			if out[i].add(a.Value[i]); out[i].Found == nil && !out[i].Unknown() {
+			out[i].add(a.Value[i])
+			if out[i].Found == nil && !out[i].Unknown() {
 				left = append(left, i)
 			}
 		}

@@ -24,7 +24,8 @@ import (
 // dishonest member can show an old tree, but cannot forge a larger one. Old answers cannot be replayed, because each is
 // about a random certificate hash.
 func (c *Client) Newest(ctx context.Context) (*Client, error) {
-	inUse, all := c.Nodes().URLs(), *c.transport.urls.Load()
+	inUse := c.Nodes().URLs()
+	all := *c.transport.urls.Load()
 	out, err := newest(ctx, c.with(inUse...))
 	if err != nil && len(all) > len(inUse) {
 		return newest(ctx, c.with(all...))
@@ -61,7 +62,8 @@ func newest(ctx context.Context, c *Client) (*Client, error) {
 			last = a.err
 			continue
 		}
-		statement, nodes = append(statement, a.statement), append(nodes, a.node)
+		statement = append(statement, a.statement)
+		nodes = append(nodes, a.node)
 		if members, top := countMembers(statement); members >= statement[top].set.Quorum {
 			return c.withMinSize(statement[top].epoch.Size, append([]string{nodes[top]}, nodes...)), nil
 		}

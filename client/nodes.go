@@ -55,7 +55,8 @@ func (ns Nodes) SetAnnounced(list []ledger.Announcement) {
 			all = append(all, a.URL)
 		}
 	}
-	if t.urls.Store(&all); t.nodes.Count() > len(t.cfg.Nodes) {
+	t.urls.Store(&all)
+	if t.nodes.Count() > len(t.cfg.Nodes) {
 		t.nodes.Resize(len(all))
 	}
 }

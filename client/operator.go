@@ -61,7 +61,9 @@ func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	for i := range out {
 		hidden := out[i].Code == reason.AllowanceUsed && items[i].Device != ledger.Hash{} && !items[i].activates()
 		if out[i].Code == reason.NotActivated || hidden {
-			again, ids, at = append(again, items[i]), append(ids, items[i].Device), append(at, i)
+			again = append(again, items[i])
+			ids = append(ids, items[i].Device)
+			at = append(at, i)
 		}
 	}
 	if len(again) == 0 {
@@ -76,7 +78,8 @@ func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 		second, err = o.issueAll(ctx, again)
 	}
 	for k, i := range at {
-		if out[i].Err = err; err == nil {
+		out[i].Err = err
+		if err == nil {
 			out[i] = second[k]
 		}
 	}
@@ -94,7 +97,10 @@ func (it *Issuance) activates() bool {
 func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcome, err error) {
 	const perOperation = 192 // an operation's bytes in a submission, without the certificate
 	for len(items) > 0 {
-		n, operations, size, weight := 0, 0, ledger.SignatureRoom, uint64(0)
+		n := 0
+		operations := 0
+		size := ledger.SignatureRoom
+		weight := uint64(0)
 		for ; n < len(items); n++ {
 			more := 1
 			if items[n].activates() {
@@ -103,7 +109,8 @@ func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcom
 			if f := items[n].Foreign; f != nil {
 				size += len(f.SPKI) + len(f.Name())
 			}
-			operations, size = operations+more, size+more*perOperation+len(items[n].Certificate)
+			operations = operations + more
+			size = size + more*perOperation + len(items[n].Certificate)
 			weight += profile.CertificateWeight(items[n].Certificate)
 			full := operations > ledger.MaxOperations || size > ledger.MaxSubmission || weight > ledger.MaxWeight
 			if n > 0 && full {
@@ -114,7 +121,8 @@ func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcom
 		if err != nil {
 			return nil, err
 		}
-		out, items = append(out, some...), items[n:]
+		out = append(out, some...)
+		items = items[n:]
 	}
 	return out, nil
 }
@@ -126,7 +134,8 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	activation := map[ledger.Hash]int{} // position by device key
 	for _, it := range items {
 		if _, done := activation[it.Device]; it.activates() && !done {
-			if activation[it.Device] = len(bodies); it.Foreign != nil {
+			activation[it.Device] = len(bodies)
+			if it.Foreign != nil {
 				bodies = append(bodies, ledger.EncodeBody(ledger.OpForeign, it.Foreign))
 				continue
 			}
@@ -153,7 +162,8 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	if err != nil {
 		return nil, err
 	}
-	out, verdicts := make([]Outcome, len(items)), res.Verdicts[len(activation):]
+	out := make([]Outcome, len(items))
+	verdicts := res.Verdicts[len(activation):]
 	for i, v := range verdicts {
 		out[i] = Outcome{Item: Item{DER: items[i].Certificate}, Code: v.Code, Tx: res.LogIndex}
 		at, ok := activation[items[i].Device]
@@ -173,7 +183,8 @@ func (o *Operator) issueInHalves(ctx context.Context, items []Issuance, refusal 
 	if len(items) == 1 {
 		out := Outcome{Item: Item{DER: items[0].Certificate}, Code: reason.AlreadyPublished}
 		if out.Found, out.Err = o.Client.Find(ctx, out.DER); out.Err != nil {
-			out.Code, out.Err = reason.AllowanceUsed, refusal
+			out.Code = reason.AllowanceUsed
+			out.Err = refusal
 		}
 		return []Outcome{out}, nil
 	}
@@ -218,7 +229,9 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 	for i, v := range verdicts {
 		switch v.Code {
 		case reason.Accepted:
-			indexes, ders, at = append(indexes, v.LogIndex), append(ders, out[i].DER), append(at, i)
+			indexes = append(indexes, v.LogIndex)
+			ders = append(ders, out[i].DER)
+			at = append(at, i)
 		case reason.AlreadyPublished:
 			out[i].Found, out[i].Err = awaitPublished(ctx, o.Client, func() (*Found, error) {
 				return o.Client.Find(ctx, out[i].DER)
@@ -271,7 +284,8 @@ func (o *Operator) Revoke(ctx context.Context, items []Revocation) (out []Change
 				changes[i].Action = ledger.Resume
 			}
 			if r.Activation {
-				changes[i].Scope, changes[i].LogIndex = ledger.ScopeCustody, nil
+				changes[i].Scope = ledger.ScopeCustody
+				changes[i].LogIndex = nil
 			}
 		}
 		some, err := o.Client.Change(ctx, changes, o.Now(), o.Signer)

@@ -40,7 +40,8 @@ func (ns Nodes) Announcements(
 	if err != nil {
 		return known, err
 	}
-	all, answered := slices.Clone(known), false
+	all := slices.Clone(known)
+	answered := false
 	for _, source := range ns.c.Sources() {
 		var peers wire.Peers
 		peers, err = source.fetchPeers(ctx)

@@ -39,12 +39,14 @@ func (ms Members) Membership(ctx context.Context, maxAge, wait time.Duration) (*
 	nodes := ms.c.Each()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	receipts, errs := make([][]byte, len(nodes)), make([]error, len(nodes))
+	receipts := make([][]byte, len(nodes))
+	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	var first sync.Once
 	for i, one := range nodes {
 		wg.Go(func() {
-			if receipts[i], errs[i] = one.Members().currentEpoch(ctx, maxAge); errs[i] == nil {
+			receipts[i], errs[i] = one.Members().currentEpoch(ctx, maxAge)
+			if errs[i] == nil {
 				first.Do(func() { time.AfterFunc(wait, cancel) })
 			}
 		})

@@ -56,16 +56,20 @@ const perItem = 64
 // Batches splits items, in order, into groups that each fit in one transaction.
 func Batches(items []Item) (out [][]Item) {
 	var run []Item
-	size, weight := ledger.SignatureRoom, uint64(0)
+	size := ledger.SignatureRoom
+	weight := uint64(0)
 	for _, it := range items {
 		n, w := max(len(it.DER), len(it.Body))+perItem, max(profile.CertificateWeight(it.DER), ledger.Weight(it.Body))
 		full := size+n > ledger.MaxSubmission || weight+w > ledger.MaxWeight || len(run) == ledger.MaxOperations
 		if full && len(run) > 0 {
 			out = append(out, run)
-			run, size, weight = nil, ledger.SignatureRoom, 0
+			run = nil
+			size = ledger.SignatureRoom
+			weight = 0
 		}
 		run = append(run, it)
-		size, weight = size+n, weight+w
+		size = size + n
+		weight = weight + w
 	}
 	if len(run) > 0 {
 		out = append(out, run)
@@ -250,7 +254,9 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 	for i, v := range res.Verdicts[p.leading():] {
 		out[i] = Outcome{Item: items[i], Code: v.Code, Tx: res.LogIndex}
 		if v.Code == reason.Accepted {
-			indexes, ders, at = append(indexes, v.LogIndex), append(ders, items[i].DER), append(at, i)
+			indexes = append(indexes, v.LogIndex)
+			ders = append(ders, items[i].DER)
+			at = append(at, i)
 		}
 	}
 	lost, err := p.findEarlier(ctx, out)
@@ -357,7 +363,8 @@ func markPublished(
 		}
 		switch place := places[at[ledger.Sum(o.DER)]-1]; {
 		case place.Found != nil:
-			o.Code, o.Found = reason.AlreadyPublished, place.Found
+			o.Code = reason.AlreadyPublished
+			o.Found = place.Found
 		case o.Code == reason.AlreadyPublished && place.Err != nil:
 			o.Err = translate(place.Err)
 		}
@@ -448,7 +455,8 @@ func (c *Client) Change(
 	var indexes []uint64
 	newest := res.LogIndex
 	for i, v := range res.Verdicts {
-		indexes, newest = append(indexes, changes[i].Of), max(newest, v.LogIndex)
+		indexes = append(indexes, changes[i].Of)
+		newest = max(newest, v.LogIndex)
 	}
 	var statuses map[uint64]*VerifiedStatus
 	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() (err error) {

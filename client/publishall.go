@@ -96,7 +96,9 @@ func (s *pipeline) sendAll(ctx context.Context, items iter.Seq2[Item, error]) er
 			return x.err
 		case x.due, !more:
 			s.send(ctx, batch)
-			batch, size, due = nil, 0, nil
+			batch = nil
+			size = 0
+			due = nil
 			continue
 		}
 		if ok, err := s.screen(x.item); err != nil {
@@ -107,11 +109,14 @@ func (s *pipeline) sendAll(ctx context.Context, items iter.Seq2[Item, error]) er
 		if len(batch) == 0 {
 			startTimer()
 		}
-		if batch, size = append(batch, x.item), size+len(x.item.DER); size > ledger.MaxSubmission {
+		batch = append(batch, x.item)
+		size = size + len(x.item.DER)
+		if size > ledger.MaxSubmission {
 			all := Batches(batch)
 			rest := all[len(all)-1]
 			s.send(ctx, batch[:len(batch)-len(rest)])
-			batch, size = rest, 0
+			batch = rest
+			size = 0
 			startTimer()
 			for _, it := range rest {
 				size += len(it.DER)
@@ -142,7 +147,8 @@ type arrival struct {
 
 // readAhead reads items in a goroutine until stop is called.
 func readAhead(items iter.Seq2[Item, error]) (arrivals <-chan arrival, stop func()) {
-	out, done := make(chan arrival), make(chan struct{})
+	out := make(chan arrival)
+	done := make(chan struct{})
 	go func() {
 		defer close(out)
 		for it, err := range items {

@@ -42,7 +42,8 @@ type cachedToken struct {
 
 func (t *readerTransport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	// The monotonic clock stops while a machine is suspended.
-	now, host := t.cfg.Now().Round(0), ledger.TokenHost(r.URL)
+	now := t.cfg.Now().Round(0)
+	host := ledger.TokenHost(r.URL)
 	t.mu.Lock()
 	token := t.tokens[host]
 	if now.Sub(token.signed).Abs() > time.Minute {

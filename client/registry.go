@@ -141,7 +141,8 @@ func (reg Registry) key(ctx context.Context, id ledger.Hash) (*record.Registered
 }
 
 func (reg Registry) proveOwner(ctx context.Context, id ledger.Hash, k *record.RegisteredKey) error {
-	key, owner := hex.EncodeToString(id[:]), k.Owner.String()
+	key := hex.EncodeToString(id[:])
+	owner := k.Owner.String()
 	switch k.Role {
 	case record.KeyRoleAdmin, record.KeyRoleLine:
 		registered, err := reg.granted(ctx, k.LogIndex, k.Decision)

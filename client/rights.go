@@ -69,7 +69,8 @@ func (cs Contracts) Appointments(ctx context.Context, name string, key *ledger.H
 			}
 			a.Key, a.Organisation = ledger.Hash(rec.Key[start:]), ledger.OrgID(rec.Key[start+len(a.Key):])
 			for _, r := range list {
-				a.Role, a.Scope = r.Role, r.Scope
+				a.Role = r.Role
+				a.Scope = r.Scope
 				all = append(all, a)
 			}
 		}

@@ -108,7 +108,8 @@ func (reg Registry) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*E
 
 // addRegistrations adds the records of the endorser's organisation and namespaces to v.
 func (reg Registry) addRegistrations(ctx context.Context, v *EndorserRegistration) (*EndorserRegistration, error) {
-	v.Organisation, v.Namespaces = new(record.Org), map[ledger.OrgID]*record.GrantedNamespace{}
+	v.Organisation = new(record.Org)
+	v.Namespaces = map[ledger.OrgID]*record.GrantedNamespace{}
 	if err := reg.record(ctx, record.KindOrg, v.Line.Owner[:], v.Organisation); err != nil {
 		return nil, err
 	}

@@ -89,14 +89,16 @@ func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 		if errors.Is(a.Err, ErrNotAllowed) || errors.Is(a.Err, errNotConfigured) {
 			notAllowed = a.Err
 		}
-		if failure = moreInformative(failure, a.Err); a.Alone && conclusive(failure) {
+		failure = moreInformative(failure, a.Err)
+		if a.Alone && conclusive(failure) {
 			break
 		}
 	}
 	if !notRunning(failure) || ctx.Err() != nil {
 		return nil, orNoNode(failure)
 	}
-	if t.useAnnounced(); count == len(t.cfg.Nodes) && t.nodes.Count() > count {
+	t.useAnnounced()
+	if count == len(t.cfg.Nodes) && t.nodes.Count() > count {
 		return t.ask(ctx, r)
 	}
 	return nil, orNoNode(withNotAllowed(failure, notAllowed))

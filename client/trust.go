@@ -91,7 +91,8 @@ type handover struct {
 // Verify accepts the previous member set until it has seen a quorum of the newest set cosign, and for at most an hour.
 // The limit is needed because anyone with former members' keys could sign checkpoints with the current time.
 func (c *Client) Verify(note []byte) (*tlog.Verified, error) {
-	now, trust := c.cfg.Now(), c.Trust()
+	now := c.cfg.Now()
+	trust := c.Trust()
 	if err := trust.Usable(now); err != nil {
 		return nil, err
 	}

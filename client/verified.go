@@ -51,7 +51,8 @@ func findCertificate(ctx context.Context, c *Client, der []byte) (*Found, error)
 	if err != nil {
 		return nil, err
 	}
-	spki, want := ledger.Sum(cert.SPKI), sha256.Sum256(der)
+	spki := ledger.Sum(cert.SPKI)
+	want := sha256.Sum256(der)
 	if cert.Issued() {
 		if index, found, err := record.FindOperatorCertificate(record.GetterOf(ctx, c), want); err != nil {
 			return nil, err

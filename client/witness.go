@@ -83,7 +83,8 @@ func (c *Client) Attest(ctx context.Context, ask func(context.Context)) Attested
 		if x.attestation.Signature == nil {
 			return Attested{}
 		}
-		out.Size, out.NotFound = min(out.Size, x.attestation.Size), out.NotFound && x.Status == http.StatusNotFound
+		out.Size = min(out.Size, x.attestation.Size)
+		out.NotFound = out.NotFound && x.Status == http.StatusNotFound
 	}
 	if len(log.all) > 0 {
 		out.Witness = findWitness(ctx, c, func(m *ledger.Member) bool {

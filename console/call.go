@@ -15,9 +15,11 @@ const maxListedArguments = 160
 
 // call shows a contract call with its arguments, its events and the values that it wrote.
 func (r *request) call(at uint64, c *wire.Call) {
-	r.Kind, r.Title = r.T("Contract call"), view.Clean(c.Contract+"."+c.Command)
+	r.Kind = r.T("Contract call")
+	r.Title = view.Clean(c.Contract + "." + c.Command)
 	s := r.Add("Arguments", "wide")
-	if s.Facts = r.fields(c.Arguments); s.Facts == nil {
+	s.Facts = r.fields(c.Arguments)
+	if s.Facts == nil {
 		s.Note = r.T("The call has no arguments.")
 	}
 	s = r.Add("Summary", "narrow")

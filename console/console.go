@@ -156,7 +156,8 @@ func (c *console) run(w http.ResponseWriter, req *http.Request, build func(*requ
 	if err = r.readChannel(); err == nil {
 		err = build(r)
 	}
-	if r.ok(err); r.read.err != nil {
+	r.ok(err)
+	if r.read.err != nil {
 		return r, r.refusal(r.read.err)
 	}
 	return r, nil
@@ -220,19 +221,25 @@ func (r *request) refusal(err error) *reason.Error {
 
 // showRefusal turns the page into an error page, and returns its HTTP status.
 func (r *request) showRefusal(e *reason.Error) int {
-	title, lead := "Something went wrong", "The node could not build this page. Its log has the cause."
+	title := "Something went wrong"
+	lead := "The node could not build this page. Its log has the cause."
 	status := problem.Status(e.Code)
 	switch {
 	case status == http.StatusNotFound:
-		title, lead = "Not found", "This node's log has nothing at this address."
+		title = "Not found"
+		lead = "This node's log has nothing at this address."
 	case e.Code == reason.IndexUnavailable:
-		title, lead = "The index is starting", "Try again in a moment."
+		title = "The index is starting"
+		lead = "Try again in a moment."
 	case status == http.StatusServiceUnavailable, status == http.StatusTooManyRequests:
-		title, lead = "The node is busy", "Try again in a moment."
+		title = "The node is busy"
+		lead = "Try again in a moment."
 	case e.Code == reason.SearchPrivateKey:
-		title, lead = "That is a private key", "Paste only the certificate. The node did not store the key, but it did receive it."
+		title = "That is a private key"
+		lead = "Paste only the certificate. The node did not store the key, but it did receive it."
 	case status < http.StatusInternalServerError:
-		title, lead = "The request is not valid", "Correct it and try again."
+		title = "The request is not valid"
+		lead = "Correct it and try again."
 	}
 	r.Content = view.Content{Title: r.T(title), Lead: r.T(lead), Problem: e.Code.String()}
 	if e.Detail != "" {

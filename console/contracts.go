@@ -115,7 +115,8 @@ func (r *request) callTable(name string) {
 // queryForm adds the form of a query, with one field for each declared argument.
 func (r *request) queryForm(name string, q *contract.Function, class string) {
 	s := r.Add("", class)
-	s.Title, s.Note = r.T("Query %s", q.Name), paragraph(q.Doc)
+	s.Title = r.T("Query %s", q.Name)
+	s.Note = paragraph(q.Doc)
 	s.Form = &view.Form{Action: r.path.contract(name) + "/queries/" + url.PathEscape(q.Name), Submit: r.T("Run")}
 	for _, a := range q.Arguments {
 		f := view.Field{Name: argumentPrefix + a.Name, Label: a.Name, Type: "text", Placeholder: a.Type.String(),
@@ -145,7 +146,8 @@ func queryPage(r *request) error {
 	if q == nil {
 		return ledger.ErrNotFound
 	}
-	r.Kind, r.Title = r.T("Contract"), c.Name
+	r.Kind = r.T("Contract")
+	r.Title = c.Name
 	r.queryForm(c.Name, q, "")
 	r.Sections[0].Links = []view.Cell{view.Text(r.T("Back to the contract")).To(r.path.contract(c.Name))}
 	result, next, err := r.runQuery(c.Name, q)

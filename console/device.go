@@ -98,8 +98,10 @@ func (r *reader) device(hash ledger.Hash) (*device, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, keys := &device{}, 1
-	if d.Key, d.current = r.key(newest.Key); r.err != nil {
+	d := &device{}
+	keys := 1
+	d.Key, d.current = r.key(newest.Key)
+	if r.err != nil {
 		return nil, r.err
 	}
 	for key, step := range records[record.Lifecycle](r, record.KindLifecycle, hash[:], nil) {
@@ -116,7 +118,8 @@ func (r *reader) device(hash ledger.Hash) (*device, error) {
 		}
 		if rekey, ok := r.entry(at).args.(*ledger.Rekey); ok {
 			_, certificates := r.key(rekey.Target)
-			d.earlier, keys = append(d.earlier, certificates...), keys+1
+			d.earlier = append(d.earlier, certificates...)
+			keys = keys + 1
 		}
 	}
 	for _, at := range slices.Backward(d.Issued) {
@@ -237,7 +240,8 @@ func (r *request) status(c *certificate) view.Cell {
 }
 
 func (r *request) certificateSection(title, class string, c *certificate) *view.Section {
-	s, p := r.Add(title, class), c.entry.Publication
+	s := r.Add(title, class)
+	p := c.entry.Publication
 	r.Fact(s, "Status", r.status(c))
 	r.Fact(s, "Subject", view.Text(formatName(c.Subject)))
 	if p.Foreign {
@@ -304,7 +308,8 @@ func (r *request) receiptSection(c *certificate) {
 
 // timeline adds the newest events of a device, of its certificates and of its activations.
 func (r *request) timeline(d *device, certificates []*certificate) {
-	entries, subjects := slices.Clone(d.steps), slices.Clone(d.activations)
+	entries := slices.Clone(d.steps)
+	subjects := slices.Clone(d.activations)
 	for _, c := range certificates {
 		// The cause can be a bulk revocation, which has no record of a change.
 		entries = append(entries, c.entry.LogIndex, c.state.Cause)
@@ -314,7 +319,8 @@ func (r *request) timeline(d *device, certificates []*certificate) {
 		n := 0
 		for key := range records[record.Change](r.read, record.KindChange, uint64Key(subject), nil) {
 			_, at, err := record.ParseChangeKey(key)
-			if n++; !r.ok(err) || n > maxTimeline+1 {
+			n++
+			if !r.ok(err) || n > maxTimeline+1 {
 				break
 			}
 			entries = append(entries, at)
@@ -324,7 +330,8 @@ func (r *request) timeline(d *device, certificates []*certificate) {
 	entries = slices.Compact(entries)
 	s := r.Add("Timeline", "narrow")
 	if len(entries) > maxTimeline {
-		entries, s.Note = entries[len(entries)-maxTimeline:], r.T("Only the newest %d events are shown.", maxTimeline)
+		entries = entries[len(entries)-maxTimeline:]
+		s.Note = r.T("Only the newest %d events are shown.", maxTimeline)
 	}
 	for _, at := range slices.Backward(entries) {
 		s.Timeline = append(s.Timeline, r.moment(r.read.entry(at), false))

@@ -70,8 +70,10 @@ func entryPage(r *request) error {
 		r.redirect = r.path.proposal(at)
 		return nil
 	}
-	r.Kind, r.Title = r.T("Log entry"), "#"+strconv.FormatUint(at, 10)
-	s, m := r.Add("Summary", ""), r.moment(e, true)
+	r.Kind = r.T("Log entry")
+	r.Title = "#" + strconv.FormatUint(at, 10)
+	s := r.Add("Summary", "")
+	m := r.moment(e, true)
 	r.Fact(s, "Event", m.What)
 	if e.args != nil {
 		r.Fact(s, "Block time", view.Timestamp(e.effects.Time.Time()))
@@ -99,7 +101,8 @@ func (r *request) revokedInAdvance(at uint64, a *ledger.AdvanceEffect) {
 	if c == nil {
 		return
 	}
-	r.Kind, r.Title = r.T("Log entry"), "#"+strconv.FormatUint(at, 10)
+	r.Kind = r.T("Log entry")
+	r.Title = "#" + strconv.FormatUint(at, 10)
 	r.alert("This certificate is %s", r.statusOf(c), c)
 	r.certificateSection("Identity certificate", "wide", c)
 }
@@ -194,7 +197,8 @@ func (r *request) moment(e logEntry, nameDevice bool) view.Moment {
 	}
 	if device != nil {
 		link := r.deviceLink(*device)
-		m.What.Text, m.What.Link = r.T("%s: %s", link.Text, m.What.Text), link.Link
+		m.What.Text = r.T("%s: %s", link.Text, m.What.Text)
+		m.What.Link = link.Link
 	}
 	return m
 }

@@ -89,7 +89,8 @@ func (r *request) filter() (f index.Filter) {
 	if name := values.Get("algorithm"); name != "" {
 		var names []string
 		for _, a := range profile.Algorithms() {
-			if names = append(names, a.Name); strings.EqualFold(name, a.Name) || name == a.Flag {
+			names = append(names, a.Name)
+			if strings.EqualFold(name, a.Name) || name == a.Flag {
 				f.Key = a.Kind
 			}
 		}
@@ -108,7 +109,8 @@ func (r *request) filter() (f index.Filter) {
 
 // inventory reads the page of devices that the URL selects. serial is empty, or the start of their serials.
 func (r *request) inventory(serial string, limit int) (index.DevicePage, error) {
-	f, before := r.filter(), r.before()
+	f := r.filter()
+	before := r.before()
 	if r.read.err != nil {
 		return index.DevicePage{}, r.read.err
 	}
@@ -125,7 +127,8 @@ func inventoryJSON(r *request) (err error) {
 			return reason.New(reason.BadFilter, "limit %.40q is not between 1 and %d", value, MaxInventoryPage)
 		}
 	}
-	out, fill := &Inventory{Devices: []InventoryDevice{}, Algorithms: map[string]int64{}}, r.listDevices
+	out := &Inventory{Devices: []InventoryDevice{}, Algorithms: map[string]int64{}}
+	fill := r.listDevices
 	if r.http.Form.Get("by-batch") == "true" {
 		fill = r.listBatches
 	}
@@ -138,7 +141,8 @@ func inventoryJSON(r *request) (err error) {
 }
 
 func (r *request) listBatches(out *Inventory, limit int) error {
-	f, before := r.filter(), r.before()
+	f := r.filter()
+	before := r.before()
 	if f != (index.Filter{Vendor: f.Vendor, Holder: f.Holder, Batch: f.Batch}) || r.http.Form.Get("serial") != "" {
 		r.ok(reason.New(reason.BadFilter, "batches can be selected only by vendor, holder and batch"))
 	}
@@ -170,7 +174,9 @@ func (r *request) listBatches(out *Inventory, limit int) error {
 
 func (r *request) listDevices(out *Inventory, limit int) error {
 	page, err := r.inventory(r.http.Form.Get("serial"), limit)
-	out.Total, out.Next, out.Behind = page.Total, page.Next, r.head.Size-min(page.Indexed, r.head.Size)
+	out.Total = page.Total
+	out.Next = page.Next
+	out.Behind = r.head.Size - min(page.Indexed, r.head.Size)
 	for _, k := range page.Keys {
 		out.Algorithms[k.Kind.String()] = k.Devices
 	}
@@ -232,7 +238,9 @@ func (r *request) deviceTable(title string, devices []index.Device) *view.Sectio
 
 func (r *request) filterForm() *view.Form {
 	all := view.Option{Label: r.T("All")}
-	orgs, statuses, algorithms := []view.Option{all}, []view.Option{all}, []view.Option{all}
+	orgs := []view.Option{all}
+	statuses := []view.Option{all}
+	algorithms := []view.Option{all}
 	for _, a := range profile.Algorithms() {
 		algorithms = append(algorithms, view.Option{Value: a.Name, Label: a.Name})
 	}

@@ -22,7 +22,8 @@ type organisation struct {
 // organisations returns the organisations by name. There are few, because the members vote on each.
 func (r *reader) organisations() (all []organisation) {
 	for id, org := range records[record.Org](r, record.KindOrg, nil, nil) {
-		all, r.names[ledger.OrgID(id)] = append(all, organisation{org, ledger.OrgID(id)}), org.Name
+		all = append(all, organisation{org, ledger.OrgID(id)})
+		r.names[ledger.OrgID(id)] = org.Name
 	}
 	slices.SortFunc(all, func(a, b organisation) int { return cmp.Compare(a.Name, b.Name) })
 	return all
@@ -52,8 +53,10 @@ func organisationPage(r *request) error {
 	if org == nil {
 		return ledger.ErrNotFound
 	}
-	r.Kind, r.Title = r.T("Organisation"), org.Name
-	r.Badge, r.Lead = r.Status(org.State.String()), view.Clean(org.LegalName)
+	r.Kind = r.T("Organisation")
+	r.Title = org.Name
+	r.Badge = r.Status(org.State.String())
+	r.Lead = view.Clean(org.LegalName)
 	r.Figure("Devices made", r.count(index.Filter{Vendor: id}).To(r.path.devices("vendor", org.Name)))
 	r.Figure("Devices held", r.count(index.Filter{Holder: id}).To(r.path.devices("holder", org.Name)))
 	r.Figure("Held and suspended",
@@ -144,7 +147,8 @@ func (r *request) keyTable(owner ledger.OrgID) {
 		if k.Owner != owner || k.Line == nil {
 			return nil
 		}
-		status, now := "active", ledger.MillisOf(r.now)
+		status := "active"
+		now := ledger.MillisOf(r.now)
 		switch {
 		case len(k.BulkRevocations) > 0:
 			status = "revoked"

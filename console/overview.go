@@ -19,7 +19,8 @@ func overviewPage(r *request) error {
 	}
 	r.Kind, r.Title, r.Badge = r.T("Channel %s", r.c.Channel), r.Consortium, r.Status("healthy")
 	if !health.OK {
-		r.Badge, r.Problem = r.Status("unhealthy"), view.Clean(health.Error)
+		r.Badge = r.Status("unhealthy")
+		r.Problem = view.Clean(health.Error)
 	}
 	totals, since, err := r.c.Index.Totals(r.ctx)
 	code, _ := reason.CodeOf(err)
@@ -69,9 +70,11 @@ func (r *request) memberTable(health Health) {
 		if m.Name == r.c.Member {
 			roles = append(roles, "this node")
 		}
-		status, age := "silent", view.Text("")
+		status := "silent"
+		age := view.Text("")
 		if last := health.Cosigned[m.Name]; !last.IsZero() {
-			status, age = "online", view.Cell{Text: r.Age(r.now.Sub(last)), Hint: view.Timestamp(last).Text}
+			status = "online"
+			age = view.Cell{Text: r.Age(r.now.Sub(last)), Hint: view.Timestamp(last).Text}
 			if r.head.Time.Sub(last) > lateCosignature || !health.OK && r.now.Sub(last) > lateCosignature {
 				status = "late"
 			}
@@ -121,7 +124,8 @@ func (r *request) charts(since time.Time, empty bool) {
 	if !r.ok(err) {
 		return
 	}
-	published, revoked := r.Add("Publications", "half"), r.Add("Revocations", "half")
+	published := r.Add("Publications", "half")
+	revoked := r.Add("Revocations", "half")
 	published.Chart = r.chart(buckets, shown, "accent", func(b index.Bucket) int64 { return b.Published })
 	revoked.Chart = r.chart(buckets, shown, "bad", func(b index.Bucket) int64 { return b.Revoked })
 	for _, s := range spans {
@@ -133,7 +137,8 @@ func (r *request) charts(since time.Time, empty bool) {
 
 func (r *request) chart(buckets []index.Bucket, shown span, tone string, value func(index.Bucket) int64) *view.Chart {
 	var total int64
-	columns, every := make([]view.Column, len(buckets)), int64(len(buckets)+3)/4
+	columns := make([]view.Column, len(buckets))
+	every := int64(len(buckets)+3) / 4
 	for i, b := range buckets {
 		total += value(b)
 		columns[i] = view.Column{Value: value(b), Name: view.Timestamp(b.Start).Text}

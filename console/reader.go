@@ -86,7 +86,8 @@ func (r *reader) orgName(id ledger.OrgID) string {
 	if !ok {
 		var org record.Org
 		r.record(record.KindOrg, id[:], &org)
-		name, r.names[id] = org.Name, org.Name
+		name = org.Name
+		r.names[id] = org.Name
 	}
 	return name
 }

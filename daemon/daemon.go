@@ -108,13 +108,20 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 // setMetrics creates the metrics that every daemon has, or shares those of within if that is not nil.
 func (d *Daemon) setMetrics(within *Daemon) {
 	if within != nil {
-		d.Metrics, d.traffic = within.Metrics, within.traffic
-		d.expiries, d.quotas, d.disks, d.failing = within.expiries, within.quotas, within.disks, within.failing
+		d.Metrics = within.Metrics
+		d.traffic = within.traffic
+		d.expiries = within.expiries
+		d.quotas = within.quotas
+		d.disks = within.disks
+		d.failing = within.failing
 		return
 	}
 	d.Metrics = prometheus.NewRegistry()
 	d.traffic = newTrafficMetrics(d.Metrics)
-	d.expiries, d.quotas, d.disks, d.failing = newExpiries(), newQuotas(), newDisks(), newFailingTasks()
+	d.expiries = newExpiries()
+	d.quotas = newQuotas()
+	d.disks = newDisks()
+	d.failing = newFailingTasks()
 	d.Metrics.MustRegister(d.expiries, d.quotas, d.disks, d.failing, &d.readiness, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 }

@@ -55,7 +55,8 @@ func Every(
 // Watch is like [Every], and also ends a pause when the result of version differs from that before the last step.
 func Watch(ctx context.Context, log *slog.Logger, what string, interval time.Duration, version func() uint64,
 	step func(context.Context) error) {
-	now, failing := time.Now, func(float64) {}
+	now := time.Now
+	failing := func(float64) {}
 	if d, ok := ctx.Value(daemonKey{}).(*Daemon); ok {
 		now, failing = d.Now, d.failing.WithLabelValues(what).Set
 	}

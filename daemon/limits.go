@@ -223,7 +223,8 @@ func (l *limiter) awaitReadTurn(u *usage) {
 func (l *limiter) begin(ip netip.Addr, now time.Time) (u *usage, exceeded string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if u = l.usageOf(ip, now); u == nil {
+	u = l.usageOf(ip, now)
+	if u == nil {
 		return nil, ""
 	}
 	if reached(u.requests, l.limits.ClientRequests) {

@@ -63,7 +63,8 @@ func (w *logWriter) enqueue(line []byte) bool {
 func (w *logWriter) drain() {
 	for {
 		w.mu.Lock()
-		lines, dropped := w.backlog, w.dropped
+		lines := w.backlog
+		dropped := w.dropped
 		w.backlog = nil
 		w.size = 0
 		w.dropped = 0

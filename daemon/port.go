@@ -100,9 +100,11 @@ func (d *Daemon) add(l Listener, serve func(*Port)) (net.Addr, error) {
 }
 
 func (d *Daemon) open(l Listener) (p *Port, err error) {
-	configured, trusted := d.settings.Limits, d.proxies
+	configured := d.settings.Limits
+	trusted := d.proxies
 	if l.Private {
-		configured, trusted = Limits{}, nil
+		configured = Limits{}
+		trusted = nil
 	}
 	p = &Port{
 		daemon:  d,

@@ -91,7 +91,9 @@ func (ps proxies) client(peer netip.Addr, header http.Header) netip.Addr {
 		if !next.IsValid() {
 			break
 		}
-		if peer, rest = next, rest[:max(comma, 0)]; ps.method(peer) != method {
+		peer = next
+		rest = rest[:max(comma, 0)]
+		if ps.method(peer) != method {
 			break
 		}
 	}

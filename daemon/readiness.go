@@ -183,7 +183,8 @@ func (r *readiness) report(component string, maxAge time.Duration) (_ Report, kn
 			delete(report.Checks, c.name)
 			report.Warnings[c.name] = errs[i].Error()
 		default:
-			report.Ready, report.Checks[c.name] = false, errs[i].Error()
+			report.Ready = false
+			report.Checks[c.name] = errs[i].Error()
 		}
 	}
 	return report, known || component == "" || len(checks) > 0
@@ -245,9 +246,11 @@ func (s *Settings) Probe(ctx context.Context) error {
 	if s.Monitor == "" {
 		return input.Usage(errors.New("the configuration has no monitor to ask"))
 	}
-	network, address := "tcp", s.Monitor
+	network := "tcp"
+	address := s.Monitor
 	if socket, ok := strings.CutPrefix(address, unixPrefix); ok {
-		network, address = "unix", s.Path(socket)
+		network = "unix"
+		address = s.Path(socket)
 	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, address)

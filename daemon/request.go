@@ -54,7 +54,8 @@ func (p *Port) handle(w http.ResponseWriter, r *http.Request, handler http.Handl
 	if p.cfg.Probes && p.probe(w, r) {
 		return
 	}
-	recorder, exceeded := &statusRecorder{ResponseWriter: w}, "client_requests"
+	recorder := &statusRecorder{ResponseWriter: w}
+	exceeded := "client_requests"
 	if hadTurn {
 		var u *usage
 		u, exceeded = p.limiter.begin(client, time.Now())
@@ -106,7 +107,8 @@ type serverLog struct {
 }
 
 func (l serverLog) Write(line []byte) (int, error) {
-	message, level := strings.TrimSpace(string(line)), slog.LevelDebug
+	message := strings.TrimSpace(string(line))
+	level := slog.LevelDebug
 	for _, prefix := range []string{"http: panic", "http2: panic", "http: Accept error", "http: superfluous"} {
 		if strings.HasPrefix(message, prefix) {
 			level = slog.LevelError

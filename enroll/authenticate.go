@@ -97,7 +97,8 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 			return nil, err
 		}
 	}
-	c.Certificate, c.own = cert, e
+	c.Certificate = cert
+	c.own = e
 	return c, nil
 }
 

@@ -325,7 +325,8 @@ func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err err
 // checkWithCA asks the CA about one name from each rule that grants DNS names, or about the rest if there is no such
 // rule.
 func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) error {
-	rest, asked := Names{NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}, false
+	rest := Names{NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}
+	asked := false
 	for _, r := range s.Policy {
 		if network, isIP := r.network(); r.Action == Deny {
 			continue
@@ -345,7 +346,8 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 		if code, _ := reason.CodeOf(err); code == reason.NameNotAllowed && s.Template != "" && s.NFInstanceID == "" &&
 			!s.Open {
 			// The template may be for network functions that bring their instance id in an ACME authority token.
-			names.NFInstanceID, names.NFTypes = "00000000-0000-4000-8000-000000000000", []string{"SEPP"}
+			names.NFInstanceID = "00000000-0000-4000-8000-000000000000"
+			names.NFTypes = []string{"SEPP"}
 			if c.cfg.CheckNames(ctx, s.Template, names) == nil {
 				err = nil
 			}
@@ -353,7 +355,8 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 		if refusal, ok := errors.AsType[*reason.Error](err); ok && refusal.Code == reason.NameNotAllowed {
 			return reason.InField(r.field(), reason.New(refusal.Code, "%s%s", r.prefix(), refusal.Detail))
 		}
-		if asked = true; err != nil {
+		asked = true
+		if err != nil {
 			return err
 		}
 	}
@@ -415,7 +418,8 @@ func (c *Credentials) query(ctx context.Context, where *store.Where, order strin
 	found, err := store.Collect(ctx, from, columns, fmt.Sprintf(`SELECT id, secret, settings, used, created, revoked
 		FROM enroll_credentials WHERE %s ORDER BY %s LIMIT %d`, where, order, limit), where.Args...)
 	for _, cr := range found {
-		if cr.Created, cr.Revoked = cr.Created.UTC(), cr.Revoked.UTC(); cr.Revoked.UnixMilli() == 0 {
+		cr.Created, cr.Revoked = cr.Created.UTC(), cr.Revoked.UTC()
+		if cr.Revoked.UnixMilli() == 0 {
 			cr.Revoked = time.Time{}
 		}
 		cr.Status = cr.status(c.cfg.Now())

@@ -159,7 +159,8 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 	var ids []ledger.Hash
 	var indexes []uint64
 	for _, e := range entries {
-		if indexes = append(indexes, e.logIndex); e.isDevice() && !slices.Contains(ids, e.device) {
+		indexes = append(indexes, e.logIndex)
+		if e.isDevice() && !slices.Contains(ids, e.device) {
 			ids = append(ids, e.device)
 		}
 	}
@@ -175,7 +176,8 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 		if d == nil {
 			return nil, nil, fmt.Errorf("the node does not know device %x", ids[i])
 		}
-		if devices[ids[i]] = d; d.Independent {
+		devices[ids[i]] = d
+		if d.Independent {
 			indexes = append(indexes, d.ActivationIndex)
 		}
 		for _, c := range d.Certificates {

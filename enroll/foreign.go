@@ -87,7 +87,8 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 	if err != nil {
 		return nil, err
 	}
-	if c.Device.foreign = f; publish {
+	c.Device.foreign = f
+	if publish {
 		c.Device.publication = ledger.EncodeBody(ledger.OpForeign, f.Foreign)
 	}
 	return c, nil

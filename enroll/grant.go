@@ -159,19 +159,23 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names, h 
 		if err := c.checkReserved(ctx, cr, name, h); err != nil {
 			return nil, err
 		}
-		if g.Names.add(name); action == Challenge {
+		g.Names.add(name)
+		if action == Challenge {
 			g.Unproven = append(g.Unproven, name)
 		}
 	}
 	switch instance := strings.ToLower(asked.NFInstanceID); {
 	case instance == "" || instance == cr.NFInstanceID:
-		g.Names.NFInstanceID, g.Names.NFTypes = cr.NFInstanceID, cr.NFTypes
+		g.Names.NFInstanceID = cr.NFInstanceID
+		g.Names.NFTypes = cr.NFTypes
 	case cr.Open:
 		return nil, reason.New(reason.NameNotAllowed, "credential %s is open, and grants no NF instance id", cr.ID)
 	case cr.NFInstanceID != "":
 		return nil, reason.New(reason.NameNotAllowed, "credential %s is for the NF instance %s", cr.ID, cr.NFInstanceID)
 	default:
-		g.Names.NFInstanceID, g.Names.NFTypes, g.Unproven = instance, asked.NFTypes, append(g.Unproven, instance)
+		g.Names.NFInstanceID = instance
+		g.Names.NFTypes = asked.NFTypes
+		g.Unproven = append(g.Unproven, instance)
 		return g, c.checkUnclaimed(ctx, instance, cr.ID, false)
 	}
 	return g, nil
@@ -183,7 +187,8 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names, h 
 // holder. Anybody can use an open credential, so there only a client that had a wildcard before the move keeps it. No
 // credential gets an exact name of the service.
 func (c *Credentials) checkReserved(ctx context.Context, cr *Credential, name string, h Holder) error {
-	listed, wildcard := cr.Policy.lists(name), strings.HasPrefix(name, "*.")
+	listed := cr.Policy.lists(name)
+	wildcard := strings.HasPrefix(name, "*.")
 	switch {
 	case !cr.Open && wildcard:
 		return nil
@@ -275,7 +280,8 @@ func (n Names) all() (all []string) {
 		names = append(names, addr.String())
 	}
 	for _, name := range names {
-		if name = canonicalName(name); !slices.Contains(all, name) {
+		name = canonicalName(name)
+		if !slices.Contains(all, name) {
 			all = append(all, name)
 		}
 	}
@@ -295,7 +301,8 @@ func (n *Names) add(name string) {
 // address. Unless it is a host name, it also adds every name that the policy allows exactly. A common name of one label
 // counts as a host name only if the policy lists it.
 func (c *Credential) implied(asked Names, commonName string) Names {
-	commonName, asked.IP = canonicalName(commonName), slices.Clone(asked.IP)
+	commonName = canonicalName(commonName)
+	asked.IP = slices.Clone(asked.IP)
 	isHost := isNameOrPattern(commonName) && (strings.Contains(commonName, ".") || c.Policy.lists(commonName))
 	if _, err := netip.ParseAddr(commonName); err == nil || isHost {
 		asked.add(commonName)
@@ -317,8 +324,10 @@ func (s *Service) authorizeCredential(ctx context.Context, o *order, req Request
 	if err != nil {
 		return err
 	}
-	if o.openLimit = credential.Open && !req.AccountImported; req.Account == "" {
-		if o.credentialUses = 1; len(req.Names.DNS) == 0 {
+	o.openLimit = credential.Open && !req.AccountImported
+	if req.Account == "" {
+		o.credentialUses = 1
+		if len(req.Names.DNS) == 0 {
 			req.Names = credential.implied(req.Names, req.CommonName)
 		}
 	}
@@ -394,10 +403,13 @@ func (s *Service) authorizeGrant(
 				credential.ID, name)
 		}
 	}
-	o.credential, o.template, o.names = credential.ID, g.Template, g.Names
+	o.credential = credential.ID
+	o.template = g.Template
+	o.names = g.Names
 	if o.request, err = s.systemRequest(ctx, o.template, o.names); err != nil {
 		return err
 	}
-	o.request.ChallengeOnly, o.request.ServerOnly = credential.Open, credential.Open && g.Template == ""
+	o.request.ChallengeOnly = credential.Open
+	o.request.ServerOnly = credential.Open && g.Template == ""
 	return nil
 }

@@ -29,7 +29,8 @@ func (c *CAs) chainOf(issuerKey string) (id ledger.Hash, chain []*x509.Certifica
 	for hash, other := range c.Chains {
 		if imported.IssuerKey(other[0]) == issuerKey && (chain == nil ||
 			cmp.Or(other[0].NotAfter.Compare(chain[0].NotAfter), bytes.Compare(hash[:], id[:])) > 0) {
-			id, chain = hash, other
+			id = hash
+			chain = other
 		}
 	}
 	return id, chain
@@ -135,7 +136,8 @@ func (e *entry) goesBackToImport() bool { return e.imported != nil || imported.I
 // attached the certificate to a credential has endorsed its names, so they need no challenge. A credential with its own
 // ACME directory must also allow self-renewal, as for the certificates that its accounts order.
 func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Client) error {
-	old, names := c.own, c.own.names
+	old := c.own
+	names := c.own.names
 	if old.imported != nil {
 		if err := checkAttached(old.imported); err != nil {
 			return err
@@ -152,7 +154,8 @@ func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Cli
 	if err := s.authorizeGrant(ctx, o, credential, names, names.all(), Holder{Imported: true}); err != nil {
 		return err
 	}
-	o.request.Within, o.renews = c.Certificate, old.imported
+	o.request.Within = c.Certificate
+	o.renews = old.imported
 	return nil
 }
 

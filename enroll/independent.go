@@ -100,7 +100,8 @@ func (s *Service) Adopt(ctx context.Context, list []VendorRevocation) error {
 		if c.Err != nil {
 			return unavailable(c.Err)
 		}
-		if *results[i] = c.Code.String(); isRevoked(c.Code) {
+		*results[i] = c.Code.String()
+		if isRevoked(c.Code) {
 			*results[i] = "adopted"
 		}
 	}

@@ -43,7 +43,8 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.actor, o.change = actorOf(ctx, req.Client), audittrail.ChangeOf(ctx)
+	o.actor = actorOf(ctx, req.Client)
+	o.change = audittrail.ChangeOf(ctx)
 	out, err := s.requests.Do(ctx, o)
 	if errors.Is(err, store.ErrInProgress) {
 		return nil, ErrPending
@@ -81,7 +82,8 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	if c := req.Client; c != nil && c.Certificate != nil && authority.IsChallengeOnly(c.Certificate) {
 		o.request.ChallengeOnly = true // A renewal proves no more than the certificate that it renews.
 	}
-	o.template, o.request.PublicKey = o.request.Program.Name, req.PublicKey
+	o.template = o.request.Program.Name
+	o.request.PublicKey = req.PublicKey
 	o.templateLife = time.Duration(s.defaultCA().Effective(o.request.Program).Validity) * time.Second
 	if err := o.shorten(req.NotAfter, s.cfg.Now()); err != nil {
 		return nil, err
@@ -134,8 +136,14 @@ func (s *Service) authorizeDevice(o *order, device *Device) error {
 	if d == nil {
 		return errors.New("enroll: the device was not authenticated by this service")
 	}
-	o.request, o.names, o.device, o.deviceKey, o.identity, o.seen = device.request, Names{}, d.ID, d.Key, d.KeyID, d
-	o.foreign, o.publication = device.foreign, device.publication
+	o.request = device.request
+	o.names = Names{}
+	o.device = d.ID
+	o.deviceKey = d.Key
+	o.identity = d.KeyID
+	o.seen = d
+	o.foreign = device.foreign
+	o.publication = device.publication
 	return device.refusal
 }
 
@@ -143,7 +151,8 @@ func (s *Service) authorizeDevice(o *order, device *Device) error {
 // shows that the ledger is reachable, so that nothing is signed while it is down.
 func (s *Service) checkKeyOwner(ctx context.Context, o *order) error {
 	key, err := keyID(o.request.PublicKey)
-	if o.key = key; err != nil || key == o.deviceKey || o.seen != nil && o.seen.Foreign && key == o.identity {
+	o.key = key
+	if err != nil || key == o.deviceKey || o.seen != nil && o.seen.Foreign && key == o.identity {
 		return err
 	}
 	owner, err := read(ctx, s.devices, key)
@@ -168,7 +177,8 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 	for i, o := range orders {
 		if refusals[i] == nil {
 			s.sign(ctx, o)
-			accepted, seen[o.device] = append(accepted, o.entry), o.seen
+			accepted = append(accepted, o.entry)
+			seen[o.device] = o.seen
 		}
 	}
 	// A certificate reaches the ledger only after the journal has it. After any failure from here on, maintain finishes
@@ -205,7 +215,8 @@ func (s *Service) sign(ctx context.Context, o *order) {
 		if !refused {
 			code = reason.RequestAbandoned // The key's module or the database is away, so the client should try again.
 		}
-		o.next, o.refusal = stateRefused, code
+		o.next = stateRefused
+		o.refusal = code
 		return
 	}
 	o.next, o.cert, o.der, o.issuer = stateSigned, cert, cert.Raw, ledger.Sum(ca.Chain()[0].Raw)
@@ -247,13 +258,17 @@ func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger
 			continue
 		case o.Code.OK() && o.Found.Effects.Advance != nil: // It is published, but a client must not get it.
 			s.cfg.Logger.Warn("the admins have revoked or suspended a request's key in advance", "request", e.id)
-			e.next, e.refusal = stateRefused, reason.KeyNotAccepted
+			e.next = stateRefused
+			e.refusal = reason.KeyNotAccepted
 		case o.Code.OK():
-			e.next, e.logIndex, e.recheck = statePublished, o.Found.LogIndex, o.Code == reason.AlreadyPublished
+			e.next = statePublished
+			e.logIndex = o.Found.LogIndex
+			e.recheck = o.Code == reason.AlreadyPublished
 			e.recheck = e.recheck || vendorStatus(seen[e.device]) != ledger.NoStatus
 		default:
 			s.cfg.Logger.Warn("the ledger refused a certificate", "request", e.id, "reason", o.Code)
-			e.next, e.refusal = stateRefused, o.Code
+			e.next = stateRefused
+			e.refusal = o.Code
 		}
 		decided = append(decided, e)
 	}
@@ -269,7 +284,8 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 	case stateRefused:
 		return out, reason.New(e.refusal, "no certificate was issued")
 	}
-	if out.Certificate = e.cert; e.cert == nil {
+	out.Certificate = e.cert
+	if e.cert == nil {
 		var err error
 		if out.Certificate, err = x509.ParseCertificate(e.der); err != nil {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
@@ -277,7 +293,9 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 	}
 	out.Evidence, out.Unconfirmed, out.Account, out.Imported = e.evidence, e.unconfirmed, e.account, e.offLedger()
 	cas := s.cfg.CAs()
-	out.Chain, out.Cross, out.Revoked = cas.Chains[e.issuer], cas.Cross[e.issuer], e.revoked || e.revokeFor != 0
+	out.Chain = cas.Chains[e.issuer]
+	out.Cross = cas.Cross[e.issuer]
+	out.Revoked = e.revoked || e.revokeFor != 0
 	return out, nil
 }
 

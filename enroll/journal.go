@@ -99,7 +99,8 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 	return refusals, j.write(ctx, func(t *store.Tx) {
 		revoked := lockCredentials(t, entries)
 		for i, e := range entries {
-			if refusals[i] = e.admit(t, limits, now); refusals[i] != nil {
+			refusals[i] = e.admit(t, limits, now)
+			if refusals[i] != nil {
 				continue
 			}
 			names, _ := json.Marshal(e.names) // strings cannot fail
@@ -162,7 +163,8 @@ func (j journal) advance(ctx context.Context, entries []*entry, from state, now 
 	moved := make([]bool, len(entries))
 	err := j.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
-			if moved[i] = e.move(t, from, now); moved[i] {
+			moved[i] = e.move(t, from, now)
+			if moved[i] {
 				j.recordIssuance(t, e)
 				if e.next == stateRefused {
 					e.refund(t)

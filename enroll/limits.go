@@ -70,9 +70,11 @@ func RetryAfter(err error) time.Duration {
 // checkLimits returns the refusal of a new request that exceeds a limit, or nil. Instances do not wait for each other,
 // so each may admit one request more.
 func (e *entry) checkLimits(t *store.Tx, limits Limits, now time.Time) error {
-	limit, who := limits.Account, "this account or credential"
+	limit := limits.Account
+	who := "this account or credential"
 	if e.isDevice() {
-		limit, who = limits.Device, "this device"
+		limit = limits.Device
+		who = "this device"
 	}
 	if e.party == "" {
 		return nil
@@ -102,7 +104,8 @@ func (e *entry) checkOpenLimit(t *store.Tx, limits Limits, now time.Time) error 
 	}
 	names, _ := json.Marshal(e.names) // strings cannot fail
 	last, err := newestRequest(t, `party = $1 AND names = $2 AND family = ''`, e.party, string(names))
-	if e.openLimit = last == nil || !last.isDue(e.templateLife, limits, now); err != nil || !e.openLimit {
+	e.openLimit = last == nil || !last.isDue(e.templateLife, limits, now)
+	if err != nil || !e.openLimit {
 		return err
 	}
 	return checkRate(t, `credential = $3 AND open_limit > 0`, e.credential, limits.Open,

@@ -51,7 +51,8 @@ func (s *Service) finishRequests(ctx context.Context) (int, error) {
 	var unsigned []*entry
 	for _, e := range entries {
 		if e.state == stateAccepted {
-			e.next, e.refusal = stateRefused, reason.RequestAbandoned
+			e.next = stateRefused
+			e.refusal = reason.RequestAbandoned
 			unsigned = append(unsigned, e)
 		}
 	}

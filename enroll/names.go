@@ -43,7 +43,8 @@ type zones struct {
 // checkHost checks that the CA covers a name. If listed is set, it also accepts a private name that has no owner.
 // Before it refuses a name, it reads the namespaces again, so that a new namespace can be used at once.
 func (s *Service) checkHost(ctx context.Context, name string, listed bool) error {
-	asked, allows := time.Now(), func(z zones) bool { return z.check(name, listed) == nil }
+	asked := time.Now()
+	allows := func(z zones) bool { return z.check(name, listed) == nil }
 	lists, err := s.zones(ctx, time.Time{})
 	if err == nil && !slices.ContainsFunc(lists, allows) {
 		lists, err = s.zones(ctx, asked)
@@ -108,7 +109,8 @@ func (s *Service) zones(ctx context.Context, moment time.Time) ([]zones, error) 
 	}
 	began := time.Now()
 	sources := s.cfg.Ledger.Sources()
-	lists, errs := make([]zones, len(sources)), make([]error, len(sources))
+	lists := make([]zones, len(sources))
+	errs := make([]error, len(sources))
 	var wg sync.WaitGroup
 	for i, source := range sources {
 		wg.Go(func() { lists[i], errs[i] = s.readZones(ctx, source) })

@@ -143,7 +143,8 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 		}
 		item := client.Revocation{LogIndex: e.logIndex, Key: ledger.Sum(e.cert.RawSubjectPublicKeyInfo),
 			Reason: e.revokeFor}
-		items, at = append(items, item), append(at, i)
+		items = append(items, item)
+		at = append(at, i)
 	}
 	if len(own) > 0 {
 		err := l.s.journal.write(ctx, func(t *store.Tx) {

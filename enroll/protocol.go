@@ -69,7 +69,8 @@ func (r *Request) ReadNames(subject pkix.Name, extensions []pkix.Extension) erro
 	}
 	names, err := namesInExtensions(extensions)
 	if err == nil {
-		r.Names, r.CommonName = names, subject.CommonName
+		r.Names = names
+		r.CommonName = subject.CommonName
 	}
 	return err
 }

@@ -186,7 +186,8 @@ func (f CertificateFilter) search(after string, now time.Time) (search, error) {
 	q := search{CertificateFilter: f, now: now}
 	q.after.NotAfter = f.ExpiresAfter.UnixMilli() + 1 // The zero time is negative.
 	if f.Unrenewed {
-		if q.Status = cmp.Or(f.Status, "valid"); q.Status != "valid" {
+		q.Status = cmp.Or(f.Status, "valid")
+		if q.Status != "valid" {
 			return q, reason.New(reason.BadRequest, "unrenewed certificates are valid; omit the status %q", f.Status)
 		}
 	}
@@ -290,7 +291,8 @@ func (e *entry) record(q search) (_ Record, err error) {
 		Issuer:     fmt.Sprintf("%.*s", issuerIDLength, hashText(e.issuer)),
 		Imported:   e.imported != nil,
 	}
-	if r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}); r.Imported {
+	r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial})
+	if r.Imported {
 		r.position.Issuer = e.imported.Issuer
 	}
 	if r.Imported && e.imported.Revocation != nil {

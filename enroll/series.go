@@ -73,7 +73,8 @@ func (s Series) Latest(ctx context.Context) (*Issued, error) {
 		case issued == nil:
 			return nil, err
 		case s.current(issued, err):
-			latest, outcome = issued, err
+			latest = issued
+			outcome = err
 		}
 	}
 	return nil, ctx.Err()

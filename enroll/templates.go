@@ -40,7 +40,8 @@ func (s *Service) newDevice(ctx context.Context, d *client.Device) (*Device, err
 	if req := device.request; err == nil && (len(req.Inventory) > 0 || req.Program != ca.Builtin(req.Template)) {
 		var draft *authority.Draft
 		if draft, err = ca.Draft(req); err == nil {
-			device.names, device.DNSName = draft.DNSNames, draft.DNSNames[0]
+			device.names = draft.DNSNames
+			device.DNSName = draft.DNSNames[0]
 		}
 	}
 	if _, refused := reason.CodeOf(err); err != nil && !refused {
@@ -62,7 +63,8 @@ func (s *Service) CheckNames(ctx context.Context, template string, names Names) 
 // systemRequest returns the signing request for one of the operator's own systems, without a key.
 func (s *Service) systemRequest(ctx context.Context, template string, names Names) (authority.Request, error) {
 	if template == "" {
-		if template = string(authority.Server); names.NFInstanceID != "" {
+		template = string(authority.Server)
+		if names.NFInstanceID != "" {
 			template = string(authority.NF)
 		}
 	}
@@ -152,7 +154,8 @@ func (s *Service) Render(
 		if err != nil {
 			return nil, err
 		}
-		if req = c.Device.request; req.Program == nil {
+		req = c.Device.request
+		if req.Program == nil {
 			return nil, c.Device.refusal
 		}
 		req.Program = cmp.Or(template, req.Program)

@@ -32,9 +32,11 @@ const (
 
 // dial connects to the backend, and tells it who the peer is. The connection closes when ctx ends.
 func (p *tlsProxy) dial(ctx context.Context, c *mirror.Certificate, peer *tls.Conn) (duplex, error) {
-	network, address := "tcp", p.cfg.Backend
+	network := "tcp"
+	address := p.cfg.Backend
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		network, address = "unix", p.g.cfg.Path(path)
+		network = "unix"
+		address = p.g.cfg.Path(path)
 	}
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

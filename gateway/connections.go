@@ -61,7 +61,8 @@ func (s *connections) add(group string, c *connection, limit int) (oldest *conne
 
 // set replaces a group. The caller must hold s.mu.
 func (s *connections) set(group string, list []*connection) {
-	if s.groups[group] = list; len(list) == 0 {
+	s.groups[group] = list
+	if len(list) == 0 {
 		delete(s.groups, group)
 	}
 }

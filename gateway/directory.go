@@ -47,8 +47,10 @@ func (s *caSource) readPinned(g *Gateway) (changed bool, _ error) {
 	if err := checkChain(chain); err != nil {
 		return false, fmt.Errorf("%s: %w", s.cfg.Chain, err)
 	}
-	if changed = !slices.EqualFunc(chain, s.pinned, (*x509.Certificate).Equal); changed {
-		s.pinned, s.chains = chain, nil
+	changed = !slices.EqualFunc(chain, s.pinned, (*x509.Certificate).Equal)
+	if changed {
+		s.pinned = chain
+		s.chains = nil
 	}
 	return changed, nil
 }
@@ -70,7 +72,8 @@ func (g *Gateway) checkSavedFiles() error {
 
 // crlSet returns the CRLs of a CA. A new set starts with those in the CRL file.
 func (s *caSource) crlSet(g *Gateway, cert *x509.Certificate) *crlSet {
-	id, url := ca.ID(cert), s.cfg.CRLURL
+	id := ca.ID(cert)
+	url := s.cfg.CRLURL
 	if s.cfg.Service != "" {
 		url = s.cfg.Service + ca.CRLPath(cert)
 	}

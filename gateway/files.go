@@ -77,7 +77,8 @@ func (w *fileWriter) watch(ctx context.Context, working func()) error {
 func (w *fileWriter) update(ctx context.Context) (fetchErr error) {
 	for _, s := range w.sources {
 		changed, err := s.readPinned(w.g)
-		w.checked, fetchErr = w.checked && !changed, errors.Join(fetchErr, err)
+		w.checked = w.checked && !changed
+		fetchErr = errors.Join(fetchErr, err)
 	}
 	if err := w.checkRegistered(); err != nil {
 		return err
@@ -99,7 +100,8 @@ func (w *fileWriter) update(ctx context.Context) (fetchErr error) {
 				if i == 0 {
 					fetchErr = errors.Join(fetchErr, set.fetch(ctx, w.g.http))
 				}
-				crls, fetchErr = set.appendPEM(crls), errors.Join(fetchErr, set.checkExpiry(w.g.Now()))
+				crls = set.appendPEM(crls)
+				fetchErr = errors.Join(fetchErr, set.checkExpiry(w.g.Now()))
 			}
 		}
 	}
@@ -150,9 +152,11 @@ func (w *fileWriter) writeAll(certs []*x509.Certificate, crls []byte) error {
 	}
 	for _, cert := range certs {
 		text := ca.EncodeCertificate(cert.Raw)
-		if files[1].data = append(files[1].data, text...); w.cfg.CADir != "" {
+		files[1].data = append(files[1].data, text...)
+		if w.cfg.CADir != "" {
 			name := filepath.Join(w.cfg.CADir, "quorate-"+ca.ID(cert)+".pem")
-			files, stale = append(files, file{name, text}), slices.DeleteFunc(stale, func(old string) bool {
+			files = append(files, file{name, text})
+			stale = slices.DeleteFunc(stale, func(old string) bool {
 				return old == w.g.cfg.Path(name)
 			})
 		}
@@ -162,7 +166,8 @@ func (w *fileWriter) writeAll(certs []*x509.Certificate, crls []byte) error {
 			continue
 		}
 		changed, err := w.write(f.name, f.data)
-		if w.loaded = w.loaded && !changed; err != nil {
+		w.loaded = w.loaded && !changed
+		if err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,8 @@ func hashBase64(text []byte, keep *[]byte) (ledger.Hash, bool) {
 func unescape(out []byte, text string) []byte {
 	for {
 		plain, rest, escaped := strings.Cut(text, "%")
-		if out = append(out, plain...); !escaped {
+		out = append(out, plain...)
+		if !escaped {
 			return out
 		}
 		var err error

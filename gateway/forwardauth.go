@@ -50,7 +50,11 @@ func (g *Gateway) listenForwardAuth() (err error) {
 	f := &forwardAuth{g: g, format: formats()[cfg.Format]}
 	l := daemon.Listener{Name: "forward_auth", Address: cfg.Listen, Limits: daemon.ForOneClient(),
 		// The handler reads no body and writes none, and the proxy should be the one that closes an idle connection.
-		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = 0, 0, 5*time.Minute }}
+		Tune: func(s *http.Server) {
+			s.ReadTimeout = 0
+			s.WriteTimeout = 0
+			s.IdleTimeout = 5 * time.Minute
+		}}
 	if cfg.ProxyCertificates != "" {
 		read := func(context.Context) error {
 			certs, err := input.ReadChain(g.cfg.Path(cfg.ProxyCertificates))
@@ -66,7 +70,8 @@ func (g *Gateway) listenForwardAuth() (err error) {
 		g.Go(func(ctx context.Context) {
 			daemon.Every(ctx, g.Log, "read the proxies' certificates", rereadInterval, read)
 		})
-		l.TLS, l.Limits.ClientConnections = g.TLSConfig(), remoteProxyConnections
+		l.TLS = g.TLSConfig()
+		l.Limits.ClientConnections = remoteProxyConnections
 		l.TLS.ClientAuth = tls.RequestClientCert
 	}
 	g.ForwardAuthAddr, err = g.Listen(l, f)
@@ -85,7 +90,8 @@ func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var peer mirror.Peer
 	var der *[]byte
 	if f.g.cfg.Light {
-		der, peer.Client = &peer.DER, forwardedClient(r.Header)
+		der = &peer.DER
+		peer.Client = forwardedClient(r.Header)
 	}
 	var ok bool
 	if values := r.Header[f.format.header]; len(values) == 1 {
@@ -101,7 +107,8 @@ func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	f.g.metrics.admitted.Inc()
-	h, values := w.Header(), []string{c.DID, c.Vendor, c.Serial}
+	h := w.Header()
+	values := []string{c.DID, c.Vendor, c.Serial}
 	h[HeaderDID], h[HeaderVendor], h[HeaderSerial] = values[0:1:1], values[1:2:2], values[2:3:3]
 }
 

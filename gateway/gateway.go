@@ -152,7 +152,8 @@ func (g *Gateway) openView() error {
 	if err := g.checkSavedFiles(); err != nil {
 		return err
 	}
-	used, unused := filepath.Join(state, "view"), filepath.Join(state, "light")
+	used := filepath.Join(state, "view")
+	unused := filepath.Join(state, "light")
 	if g.cfg.Light {
 		used, unused = unused, used
 	}

@@ -108,7 +108,9 @@ func (g *Gateway) runCommand(ctx context.Context, command []string, input []byte
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Dir, cmd.Stdin, cmd.WaitDelay = g.cfg.Dir, bytes.NewReader(input), time.Second
+	cmd.Dir = g.cfg.Dir
+	cmd.Stdin = bytes.NewReader(input)
+	cmd.WaitDelay = time.Second
 	// ErrWaitDelay means that the program succeeded and left a daemon behind, which still has its output open.
 	if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("running %s: %w: %s", command[0], err, bytes.TrimSpace(out[max(0, len(out)-500):]))

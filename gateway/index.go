@@ -46,7 +46,8 @@ func index(tx *mirror.Tx, e *mirror.Entry) error {
 	if c == nil || !c.Issued() {
 		return nil
 	}
-	hash, notAfter := ledger.Sum(c.Raw), binary.BigEndian.AppendUint64(nil, uint64(c.NotAfter))
+	hash := ledger.Sum(c.Raw)
+	notAfter := binary.BigEndian.AppendUint64(nil, uint64(c.NotAfter))
 	for _, identity := range slices.Concat([]string{subjectIdentity(c.Subject)}, c.DNSNames, c.Addresses()) {
 		if err := tx.SetUntil(append(nameKey(identity), hash[:]...), notAfter, c.NotAfter); err != nil {
 			return err

@@ -36,7 +36,8 @@ func newMetrics(registry prometheus.Registerer, v source) (m metrics) {
 func (g *Gateway) logRefusal(message, part string, refusal *reason.Error, attrs ...any) {
 	slug := reason.Of(refusal.Code).Slug
 	g.metrics.refused.WithLabelValues(part, slug).Inc()
-	if attrs = append([]any{"reason", slug}, attrs...); refusal.Detail != "" {
+	attrs = append([]any{"reason", slug}, attrs...)
+	if refusal.Detail != "" {
 		attrs = append(attrs, "detail", refusal.Detail)
 	}
 	g.Log.Info(message, attrs...)

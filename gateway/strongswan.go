@@ -175,7 +175,8 @@ func (w *tunnelWatcher) watchConnection(ctx context.Context, working func()) err
 	if err := w.countLeases(ctx); err != nil {
 		return err
 	}
-	sweeps, lists := time.Tick(sweepInterval), time.Tick(listInterval)
+	sweeps := time.Tick(sweepInterval)
+	lists := time.Tick(listInterval)
 	atOnce := make(chan struct{})
 	close(atOnce)
 	for {
@@ -571,7 +572,8 @@ func (g *Gateway) changedDIDs(size uint64, limit int) map[string]bool {
 // device.
 func (g *Gateway) position() (size, lastChange uint64) {
 	_ = g.view.Read(func(s *mirror.State) error { // It fails only after Stop.
-		size, lastChange = s.Size, s.LastChange
+		size = s.Size
+		lastChange = s.LastChange
 		return nil
 	})
 	return size, lastChange

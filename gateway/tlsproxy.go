@@ -77,14 +77,17 @@ func (p *tlsProxy) serve(port *daemon.Port, raw net.Conn) {
 	ctx, end := context.WithCancelCause(p.g.Stopping())
 	// Closing the TLS connection instead would wait for a peer that does not read.
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	c, message := &connection{end: end}, "refused a connection"
+	c := &connection{end: end}
+	message := "refused a connection"
 	peer, err := onOwnStack(func() (*tls.Conn, error) { return p.handshake(ctx, c, raw) })
 	if err == nil {
 		port.Protect(raw)
-		message, err = "closed a connection", p.forward(ctx, c, peer)
+		message = "closed a connection"
+		err = p.forward(ctx, c, peer)
 	}
 	end(err) // An earlier cause stays.
-	cause, attrs := context.Cause(ctx), []any{"address", raw.RemoteAddr().String()}
+	cause := context.Cause(ctx)
+	attrs := []any{"address", raw.RemoteAddr().String()}
 	if c.peer.Hash != (ledger.Hash{}) {
 		attrs = append(attrs, describe(c.peer.Hash, c.certificate)...)
 	}
@@ -115,12 +118,16 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 	config := p.g.TLSConfig()
 	// The ledger takes the place of a chain. Without resumption, each connection proves that the peer still has the
 	// key.
-	config.ClientAuth, config.SessionTicketsDisabled, config.NextProtos = tls.RequireAnyClientCert, true, p.cfg.ALPN
+	config.ClientAuth = tls.RequireAnyClientCert
+	config.SessionTicketsDisabled = true
+	config.NextProtos = p.cfg.ALPN
 	// This check gives a refused peer a TLS alert. It runs before the peer has proved its key, so it must grant
 	// nothing.
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		der := state.PeerCertificates[0].Raw
-		c.peer.Hash, c.peer.DER, c.peer.Client = ledger.Sum(der), der, client
+		c.peer.Hash = ledger.Sum(der)
+		c.peer.DER = der
+		c.peer.Client = client
 		if p.g.cfg.Light { // Anybody can replay a certificate, and must not cause a lookup with it.
 			return nil
 		}
@@ -140,7 +147,8 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 	} else if err != nil && !probe {
 		err = reason.New(reason.PeerHandshakeFailed, "%.200v", err)
 	}
-	if limited.lifted = true; err == nil && p.g.cfg.Light {
+	limited.lifted = true
+	if err == nil && p.g.cfg.Light {
 		err = p.admit(ctx, c)
 	}
 	return peer, err
@@ -149,7 +157,8 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 // admit fills in a connection's certificate, and returns why the gateway refuses it.
 func (p *tlsProxy) admit(ctx context.Context, c *connection) error {
 	var refusal *reason.Error
-	if c.certificate, refusal = p.g.decide(ctx, &c.peer); refusal != nil {
+	c.certificate, refusal = p.g.decide(ctx, &c.peer)
+	if refusal != nil {
 		return refusal
 	}
 	return nil
@@ -173,7 +182,8 @@ func (c *limitedConn) Read(b []byte) (int, error) {
 
 // forward registers an authenticated connection, and relays it to the backend.
 func (p *tlsProxy) forward(ctx context.Context, c *connection, peer *tls.Conn) error {
-	device, limit := c.device(), p.cfg.deviceConnections()
+	device := c.device()
+	limit := p.cfg.deviceConnections()
 	// The oldest connection gives way, because it may be one that the device has lost.
 	if oldest := p.open.add(device, c, limit); oldest != nil {
 		oldest.end(reason.New(reason.PeerConnectionLimit, "device_connections is %d", limit))
@@ -252,9 +262,11 @@ func changedDIDs(s *mirror.State, from uint64) map[string]bool {
 	if s.LastBulkRevocation() >= from {
 		return nil
 	}
-	dids, count := map[string]bool{}, 0
+	dids := map[string]bool{}
+	count := 0
 	for c, err := range s.Changes(from) {
-		if count++; err != nil || count > 1000 {
+		count++
+		if err != nil || count > 1000 {
 			return nil
 		}
 		dids[c.DID] = true

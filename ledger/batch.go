@@ -65,7 +65,8 @@ func (m *Manifest) Message(bodies []Hash) []byte {
 	for _, h := range bodies {
 		all = append(all, h[:]...)
 	}
-	id, slice := m.Batch(), Sum(all)
+	id := m.Batch()
+	slice := Sum(all)
 	return append(append([]byte("quorate/batch/1\n"), id[:]...), slice[:]...)
 }
 

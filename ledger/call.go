@@ -237,7 +237,8 @@ func (l *TxEntry) WritesOf(position int) uint16 {
 
 // Verdicts returns the verdicts of the transaction entry at an index, with the indexes of the accepted operations.
 func (l *TxEntry) Verdicts(index uint64) []Verdict {
-	verdicts, next := make([]Verdict, len(l.Codes)), index+1
+	verdicts := make([]Verdict, len(l.Codes))
+	next := index + 1
 	for i, code := range l.Codes {
 		verdicts[i].Code = code
 		if code == reason.Accepted {

@@ -56,7 +56,8 @@ func (l *OpEntry) append(b []byte) []byte {
 // append appends the encoding of e. It omits empty optional fields.
 func (e *Effects) append(b []byte) []byte {
 	// The fields must come in the order of their CBOR keys. The map's header is completed last, when pairs is known.
-	start, pairs := len(b), byte(0)
+	start := len(b)
+	pairs := byte(0)
 	b = append(b, fastcbor.Map)
 	bytes := func(key byte, p []byte) {
 		pairs++

@@ -44,7 +44,8 @@ func (t *Tx) DecodeCanonical(data []byte) bool {
 	optional := func(key byte) (value uint64) {
 		if len(r.Rest) > 0 && r.Rest[0] == key {
 			r.Expect(key)
-			value, fields = r.Uint(), fields+1
+			value = r.Uint()
+			fields = fields + 1
 			r.Bad = r.Bad || value == 0
 		}
 		return value

@@ -142,7 +142,8 @@ func (c *Contradiction) Check(channel Hash, sets []*MemberSet) (*Fact, *reason.E
 			key := Sum(m.Keys[k.purpose])
 			if !tried[key] && k.signed(set, m) {
 				fact := k.fact
-				fact.Member, fact.Key = m.Number, key
+				fact.Member = m.Number
+				fact.Key = key
 				return &fact, nil
 			}
 			tried[key] = true
@@ -239,7 +240,8 @@ func (c *Contradiction) votes() (*allegedFact, error) {
 	}
 	fact := Fact{Kind: TwoVotes, Key: v[0].Key, Log: v[0].Log, Height: v[0].Height}
 	if v[0].Opening != nil {
-		fact.Opening, fact.Height = true, 0
+		fact.Opening = true
+		fact.Height = 0
 	}
 	return &allegedFact{
 		fact:    fact,
@@ -267,7 +269,8 @@ func (c *Contradiction) checkpoints() (*allegedFact, error) {
 		if err != nil || len(sigs) != 1 {
 			return nil, reason.New(reason.BadEvidence, "checkpoint %d: %d signatures (%v)", i+1, len(sigs), err)
 		}
-		cp[i], sig[i] = checkpoint, sigs[0]
+		cp[i] = checkpoint
+		sig[i] = sigs[0]
 	}
 	if cp[0].Origin != cp[1].Origin || sig[0].Name != sig[1].Name || sig[0].ID != sig[1].ID {
 		return nil, notContradictory("the checkpoints have different origins or signers")

@@ -56,7 +56,8 @@ func (d *Deploy) Check() error {
 // SplitSource returns the bodies of the operations that store a source text, and the parts that a Deploy then names.
 func SplitSource(source []byte) (bodies [][]byte, parts []Hash) {
 	for part := range slices.Chunk(source, MaxSourcePart) {
-		bodies, parts = append(bodies, EncodeBody(OpSource, Source{Text: part})), append(parts, Sum(part))
+		bodies = append(bodies, EncodeBody(OpSource, Source{Text: part}))
+		parts = append(parts, Sum(part))
 	}
 	return bodies, parts
 }

@@ -325,7 +325,8 @@ func OperationIn(entry []byte) any {
 // omits the certificate and der holds it. Otherwise der is nil.
 func ReceiptOf(entry []byte) (extra, der []byte, err error) {
 	x := ReceiptExtra{Version: 1, Before: entry, After: []byte{}}
-	if der = PublishedIn(entry); der != nil {
+	der = PublishedIn(entry)
+	if der != nil {
 		if x.Before, x.After, err = SplitPublication(entry, der); err != nil {
 			return nil, nil, err
 		}

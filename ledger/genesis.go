@@ -88,7 +88,9 @@ func (f *GenesisConfig) bodies() ([][]byte, error) {
 	}
 	first := Consortium{Name: f.Consortium, Channel: f.Channel, RuleVersion: f.ProtocolVersion, MemberSet: Encode(set)}
 	if f.Main != (Hash{}) {
-		first.Main, first.MainSet, first.Private = &f.Main, f.MainSet, f.Private
+		first.Main = &f.Main
+		first.MainSet = f.MainSet
+		first.Private = f.Private
 	}
 	bodies := [][]byte{EncodeBody(OpConsortium, first)}
 	for _, o := range f.Organisations {

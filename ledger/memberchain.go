@@ -122,7 +122,9 @@ func Walk(known Hash, links []MemberSetLink, verify Verifier) ([]*MemberSet, *re
 			return nil, refusal
 		}
 		past.Add(next)
-		out, set, known = append(out, next), next, Sum(l.Document)
+		out = append(out, next)
+		set = next
+		known = Sum(l.Document)
 	}
 	return out, nil
 }
@@ -225,7 +227,8 @@ func NewMemberHistory(sets ...*MemberSet) *MemberHistory {
 // Add adds a member set to the history.
 func (h *MemberHistory) Add(m *MemberSet) {
 	for _, x := range m.Members {
-		h.last, h.names[x.Name] = max(h.last, x.Number), x.Number
+		h.last = max(h.last, x.Number)
+		h.names[x.Name] = x.Number
 		for p, spki := range x.Keys {
 			h.keys[Sum(spki)] = keyOwner{x.Number, p}
 		}
@@ -298,7 +301,8 @@ func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (
 	if len(l.Signatures) > 2*MaxMembers {
 		return nil, reason.New(reason.MemberSetSignatures, "too many signatures: %d", len(l.Signatures))
 	}
-	message, signed := MemberSetMessage(l.Document), map[Hash]bool{}
+	message := MemberSetMessage(l.Document)
+	signed := map[Hash]bool{}
 	for i, s := range l.Signatures {
 		if i > 0 && bytes.Compare(l.Signatures[i-1].Key[:], s.Key[:]) >= 0 {
 			return nil, reason.New(reason.MemberSetSignatures, "the signatures are not sorted and distinct")

@@ -84,13 +84,16 @@ func (m *MemberSet) check() error {
 	case m.Quorum > n || 3*m.Quorum <= 2*n:
 		return reason.New(reason.MemberSetQuorum, "a quorum of %d of %d members", m.Quorum, n)
 	}
-	names, keys, last := map[string]bool{}, map[Hash]bool{}, uint64(0)
+	names := map[string]bool{}
+	keys := map[Hash]bool{}
+	last := uint64(0)
 	for _, x := range m.Members {
 		if x.Number <= last || !ValidName(x.Name) || names[x.Name] {
 			return fmt.Errorf("member %d %q has an invalid or repeated name, or its number is out of order",
 				x.Number, x.Name)
 		}
-		last, names[x.Name] = x.Number, true
+		last = x.Number
+		names[x.Name] = true
 		for p := KeyLog; p <= LastKey; p++ {
 			spki, ok := x.Keys[p]
 			if !ok || keys[Sum(spki)] {
@@ -182,7 +185,8 @@ func (m *MemberSet) Policy(log uint64) *tlog.Policy {
 // 1970, and 0 means that the policy never expires.
 func (m *MemberSet) PolicyUntil(log uint64, expires int64) *tlog.Policy {
 	p := m.Policy(log)
-	p.Set, p.Expires = &tlog.PolicySet{Number: m.Number, Hash: Sum(Encode(m))}, expires
+	p.Set = &tlog.PolicySet{Number: m.Number, Hash: Sum(Encode(m))}
+	p.Expires = expires
 	return p
 }
 

@@ -26,7 +26,8 @@ func NewOffer(tx Tx, bodies [][]byte, signers []Hash) *Offer {
 }
 
 func newOffer(tx Tx, bodies [][]byte, signers []Hash, p Purpose) *Offer {
-	tx.Version, tx.Bodies = 1, nil
+	tx.Version = 1
+	tx.Bodies = nil
 	tx.Signers = slices.SortedFunc(slices.Values(signers), func(a, b Hash) int { return bytes.Compare(a[:], b[:]) })
 	for _, b := range bodies {
 		tx.Bodies = append(tx.Bodies, Sum(b))

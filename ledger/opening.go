@@ -224,7 +224,8 @@ func (o *Opening) ShowsFinal() bool {
 // seals checks that a quorum sealed the previous log, and that the start is the highest position among the seals. If
 // alone is not nil, a quorum of that set is enough. Otherwise each of sets must reach its quorum.
 func (o *Opening) seals(alone *MemberSet, sets []*MemberSet) error {
-	signed, at := make([]signedStatement, len(o.Seals)), false
+	signed := make([]signedStatement, len(o.Seals))
+	at := false
 	for i := range o.Seals {
 		s, err := o.Seals[i].Decode()
 		if err != nil {

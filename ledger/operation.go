@@ -272,7 +272,8 @@ const OwnerQuota = math.MaxInt64
 // Quotas returns how many certificates the key may publish per UTC day and in total, given its owner's current record.
 // The owner's quotas apply as well.
 func (l *LineKey) Quotas(owner *Organisation) (day, total uint64) {
-	day, total = l.QuotaDay, l.QuotaTotal
+	day = l.QuotaDay
+	total = l.QuotaTotal
 	if day == OwnerQuota {
 		day = owner.QuotaDay
 	}
@@ -444,7 +445,8 @@ func parsePublish(raw []byte) *Publish {
 		p.CA = new(Hash)
 		r.Fixed(p.CA[:])
 	}
-	if p.Attested = pairs == 4; p.Attested {
+	p.Attested = pairs == 4
+	if p.Attested {
 		r.Expect(5)
 		r.Expect(0xf5) // true
 	}

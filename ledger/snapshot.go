@@ -39,7 +39,8 @@ func ReadSnapshotHead(r *bufio.Reader) ([]byte, error) {
 		if b == '\n' {
 			break
 		}
-		if digits = append(digits, b); len(digits) > 6 {
+		digits = append(digits, b)
+		if len(digits) > 6 {
 			return nil, fmt.Errorf("the second line is not a length of at most %d", tlog.MaxProof)
 		}
 	}

@@ -221,7 +221,8 @@ func (c *QuorumCertificate) vote(by CertifiedBy) SignedLogVote {
 // A certificate for a block needs a quorum of electors. A certificate for an opening needs a quorum of after, and also
 // of electors unless the opening proves that its start is final.
 func (c *QuorumCertificate) Check(channel Hash, electors, after *MemberSet) error {
-	alone, both := []*MemberSet{electors}, []*MemberSet{electors, after}
+	alone := []*MemberSet{electors}
+	both := []*MemberSet{electors, after}
 	switch {
 	case c.Opening == nil || electors.Number == after.Number:
 		return c.check(channel, alone, alone) // the set after a block does not vote on that block
@@ -279,7 +280,8 @@ func quorumOf(signed []signedStatement, code reason.Code, of, quorums []*MemberS
 		var key ed25519.PublicKey
 		for _, set := range of {
 			if m, pub := set.ByBlockKey(s.key); m != nil {
-				members[m.Number], key = true, pub
+				members[m.Number] = true
+				key = pub
 			}
 		}
 		if key == nil {

@@ -31,7 +31,8 @@ func (p *Parsed) Covered() int { return covered(p.Bodies, p.Tx.Weight) }
 func covered(bodies [][]byte, limit uint64) int {
 	var sum uint64
 	for i, body := range bodies {
-		if sum += Weight(body); sum > limit {
+		sum += Weight(body)
+		if sum > limit {
 			return i
 		}
 	}

@@ -114,7 +114,8 @@ func (a *answerCache) find(s *answersShard, key *certKey) (slot []byte, there bo
 	slots := len(s.slots) / a.slotSize
 	first, _ := bits.Mul64(a.mixed(key)<<6, uint64(slots))
 	at := func(i int) []byte {
-		if i += int(first); i >= slots {
+		i += int(first)
+		if i >= slots {
 			i -= slots
 		}
 		return s.slots[i*a.slotSize : (i+1)*a.slotSize]

@@ -95,7 +95,8 @@ func readCertID(s *cryptobyte.String) (CertID, error) {
 	if !readIntegerOctets(&body, &id.Serial) || !body.Empty() {
 		return id, errors.New("serialNumber is not a minimal INTEGER at the end of reqCert")
 	}
-	if id.Hash = hashOfOID(string(oid)); id.Hash == 0 {
+	id.Hash = hashOfOID(string(oid))
+	if id.Hash == 0 {
 		return id, nil
 	}
 	if len(parameters) != 0 && string(parameters) != derNull {

@@ -90,7 +90,8 @@ func issueResponder(
 		ExtraExtensions:       []pkix.Extension{{Id: noCheck, Value: []byte(derNull)}},
 	}
 	if ca == nil {
-		ca, template.AuthorityKeyId = template, keyID
+		ca = template
+		template.AuthorityKeyId = keyID
 	} else if template.RawSubject, err = responderSubject(ca, name); err != nil {
 		return nil, fmt.Errorf("making a responder certificate: the name of its CA: %w", err)
 	}

@@ -150,7 +150,8 @@ func (r *Responder) respond(w http.ResponseWriter, req *http.Request, x *exchang
 	m, err := r.parseAndSnapshot(req.Context(), x)
 	if err == nil {
 		var cached *httpResponse
-		if cached, repeated = r.recent.find(x.in); cached != nil && cached.current(m) {
+		cached, repeated = r.recent.find(x.in)
+		if cached != nil && cached.current(m) {
 			cached.count.Add(1)
 			return cached
 		}
@@ -217,10 +218,12 @@ const etagIndex = 1 // index of the ETag in cachingHeaders
 // ends with its own signature, so those bytes identify it. The certificates are included because they can change while
 // the cached signature stays the same. All values are slices of one string, to save allocations.
 func (a *answer) caching(times *timeFormatter) caching {
-	thisUpdate, nextUpdate := a.data.responses[0].thisUpdate, a.data.responses[0].nextUpdate
+	thisUpdate := a.data.responses[0].thisUpdate
+	nextUpdate := a.data.responses[0].nextUpdate
 	for i := range a.data.responses { // certificates from different ledgers have different times
 		if s := &a.data.responses[i]; s.nextUpdate.Before(nextUpdate) {
-			thisUpdate, nextUpdate = s.thisUpdate, s.nextUpdate
+			thisUpdate = s.thisUpdate
+			nextUpdate = s.nextUpdate
 		}
 	}
 	var space [160]byte
@@ -240,9 +243,12 @@ func (a *answer) caching(times *timeFormatter) caching {
 	ends[2] = len(b)
 	b = times.appendHTTP(b, nextUpdate)
 	ends[3] = len(b)
-	all, values, begin := string(b), make(caching, len(ends)), 0
+	all := string(b)
+	values := make(caching, len(ends))
+	begin := 0
 	for i, end := range ends {
-		values[i], begin = all[begin:end], end
+		values[i] = all[begin:end]
+		begin = end
 	}
 	return values
 }

@@ -81,7 +81,8 @@ func (x Issuer) authority(s *signer) (ca *x509.Certificate, bits []byte, a *auth
 		if err := certs.CheckSignatureFrom(responder, ca); err != nil {
 			return nil, nil, nil, fmt.Errorf("the responder certificate was not issued by %s: %w", ca.Subject, err)
 		}
-		if a.chain = append(a.chain, responder); !bytes.Equal(ca.RawSubject, ca.RawIssuer) {
+		a.chain = append(a.chain, responder)
+		if !bytes.Equal(ca.RawSubject, ca.RawIssuer) {
 			a.chain = append(a.chain, &x509.Certificate{Raw: x.Certificate})
 		}
 	}

@@ -145,7 +145,8 @@ func (r *Request) parse(der []byte, most int) error {
 		return err
 	}
 	if string(tbs) == derNoExtensions {
-		r.noExtensions, tbs = tbs, nil
+		r.noExtensions = tbs
+		tbs = nil
 	}
 	if tbs.PeekASN1Tag(explicit(2)) {
 		var wrapped cryptobyte.String
@@ -221,7 +222,8 @@ func (r *Request) readExtensions() error {
 		if len(nonce) < 1 || len(nonce) > maxNonce {
 			return malformed("a nonce of %d octets: RFC 9654 allows 1 to %d", len(nonce), maxNonce)
 		}
-		r.Nonce, r.nonce = nonce, e.value
+		r.Nonce = nonce
+		r.nonce = e.value
 	}
 	return nil
 }

@@ -37,12 +37,14 @@ func newResponseCache() *responseCache { return &responseCache{seed: maphash.Mak
 // same.
 func (l *responseCache) find(request []byte) (g *httpResponse, repeated bool) {
 	hash := maphash.Bytes(l.seed, request)
-	slot, part := hash%responseSlots, uint32(hash>>32)
+	slot := hash % responseSlots
+	part := uint32(hash >> 32)
 	if l.asked[slot].Load() != part {
 		l.asked[slot].Store(part)
 		return nil, false
 	}
-	if g = l.responses[slot].Load(); g != nil && !bytes.Equal(g.request, request) {
+	g = l.responses[slot].Load()
+	if g != nil && !bytes.Equal(g.request, request) {
 		g = nil
 	}
 	return g, true
@@ -57,7 +59,8 @@ func (l *responseCache) keep(g *httpResponse) {
 		return
 	}
 	c := *g
-	c.request, c.body = bytes.Clone(g.request), bytes.Clone(g.body)
+	c.request = bytes.Clone(g.request)
+	c.body = bytes.Clone(g.body)
 	l.responses[maphash.Bytes(l.seed, c.request)%responseSlots].Store(&c)
 }
 

@@ -51,7 +51,8 @@ func (t *signingQueue) queue(remote string) chan struct{} {
 		t.free--
 		return nil
 	}
-	client, next := share.Client(remote), make(chan struct{})
+	client := share.Client(remote)
+	next := make(chan struct{})
 	if len(t.waiting[client]) == 0 {
 		t.clients = append(t.clients, client)
 	}

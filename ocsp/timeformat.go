@@ -23,9 +23,11 @@ const secondsOfDay = 24 * 60 * 60
 // of returns the date of t and the second within that day.
 func (c *timeFormatter) of(t time.Time) (*date, int) {
 	unix := t.Unix()
-	day, second := unix/secondsOfDay, unix%secondsOfDay
+	day := unix / secondsOfDay
+	second := unix % secondsOfDay
 	if second < 0 {
-		day, second = day-1, second+secondsOfDay
+		day = day - 1
+		second = second + secondsOfDay
 	}
 	d := &c.dates[uint64(day)%uint64(len(c.dates))]
 	if !d.known || d.day != day {
@@ -36,7 +38,8 @@ func (c *timeFormatter) of(t time.Time) (*date, int) {
 
 func (d *date) write(number int64, t time.Time) {
 	year, month, day := t.Date()
-	if d.known = year >= 0 && year <= 9999; !d.known {
+	d.known = year >= 0 && year <= 9999
+	if !d.known {
 		return
 	}
 	d.day = number

@@ -29,7 +29,10 @@ const (
 )
 
 // reset discards the output and keeps the buffer.
-func (w *writer) reset() { w.at, w.err = len(w.space), nil }
+func (w *writer) reset() {
+	w.at = len(w.space)
+	w.err = nil
+}
 
 // written returns the output. It is valid until the next write.
 func (w *writer) written() ([]byte, error) { return w.space[w.at:], w.err }
@@ -45,7 +48,8 @@ func (w *writer) room(n int) {
 	more := make([]byte, 2*len(w.space)+n)
 	at := len(more) - w.mark()
 	copy(more[at:], w.space[w.at:])
-	w.space, w.at = more, at
+	w.space = more
+	w.at = at
 }
 
 func (w *writer) octet(c byte) {

@@ -139,7 +139,8 @@ func (c *Consortium) activated(ctx context.Context, operator string, n int) ([]*
 		return nil, err
 	}
 	for part := range slices.Chunk(devices, ledger.MaxOperations) {
-		keys, bodies := make([]ledger.Hash, len(part)), make([][]byte, len(part))
+		keys := make([]ledger.Hash, len(part))
+		bodies := make([][]byte, len(part))
 		for i, d := range part {
 			if keys[i], err = KeyID(d); err != nil {
 				return nil, err
@@ -171,7 +172,8 @@ func (c *Consortium) activated(ctx context.Context, operator string, n int) ([]*
 // publish generates n small cells and publishes their certificates.
 func (c *Consortium) publish(ctx context.Context, n int) ([]*Device, error) {
 	p, _ := profile.ByName("small-cell")
-	devices, items := make([]*Device, n), make([]client.Item, n)
+	devices := make([]*Device, n)
+	items := make([]client.Item, n)
 	for i := range n {
 		key, err := ca.GenerateKey(profile.P256, rand.Reader)
 		if err != nil {
@@ -191,7 +193,8 @@ func (c *Consortium) publish(ctx context.Context, n int) ([]*Device, error) {
 		if err != nil {
 			return nil, err
 		}
-		devices[i], items[i] = &Device{Signer: key, Certificate: der}, client.Item{Name: serial, DER: der}
+		devices[i] = &Device{Signer: key, Certificate: der}
+		items[i] = client.Item{Name: serial, DER: der}
 	}
 	line, err := c.Keys("acme-cells", "line.key")
 	if err != nil {
@@ -201,7 +204,8 @@ func (c *Consortium) publish(ctx context.Context, n int) ([]*Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	publisher, done := &client.Publisher{Client: c.Client, Signer: line[0], Profile: 1, Now: c.Now}, 0
+	publisher := &client.Publisher{Client: c.Client, Signer: line[0], Profile: 1, Now: c.Now}
+	done := 0
 	for _, batch := range client.Batches(items) {
 		outcomes, err := publisher.Publish(ctx, channel, batch)
 		if err != nil {

@@ -84,7 +84,8 @@ func JoinPages(result any, query func(contract.Page) (value any, next string, er
 		if !ok {
 			return Decode(value, result)
 		}
-		if items = append(items, list...); next == "" {
+		items = append(items, list...)
+		if next == "" {
 			return Decode(items, result)
 		}
 		if next == page.After {

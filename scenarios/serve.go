@@ -133,7 +133,10 @@ func (s *Session) Log(e Endpoint) *slog.Logger { return e.Logger(s.Cmd.ErrOrStde
 func serve(d *daemon.Daemon, address string, config *tls.Config, h http.Handler) (url string, err error) {
 	at, err := d.Listen(daemon.Listener{Name: "listen", Address: address, TLS: config, Probes: true,
 		// for large downloads
-		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout = time.Minute, time.Hour }}, h)
+		Tune: func(s *http.Server) {
+			s.ReadTimeout = time.Minute
+			s.WriteTimeout = time.Hour
+		}}, h)
 	if err != nil {
 		return "", err
 	}

@@ -71,12 +71,14 @@ func ReadTable(data []byte, required ...string) (rows []Row, _ error) {
 // and an error that names the first refusal of each line.
 func SubmitLines(ctx context.Context, l Ledger, calls []Call, lines []int) (accepted int, _ error) {
 	results, err := l.Submit(ctx, calls...)
-	errs, reported := []error{err}, 0
+	errs := []error{err}
+	reported := 0
 	for i, r := range results {
 		if r.Err() == nil {
 			accepted++
 		} else if lines[i] != reported {
-			errs, reported = append(errs, fmt.Errorf("line %d: %s: %w", lines[i], calls[i].Command, r.Err())), lines[i]
+			errs = append(errs, fmt.Errorf("line %d: %s: %w", lines[i], calls[i].Command, r.Err()))
+			reported = lines[i]
 		}
 	}
 	return accepted, errors.Join(errs...)

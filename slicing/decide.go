@@ -101,10 +101,12 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 	if err := v.Fresh(now); err != nil {
 		return refusal(Refuse, reason.SliceViewStale, "%v", err)
 	}
-	if d = v.connection(partners, now); d.Verdict != Allow || r == nil {
+	d = v.connection(partners, now)
+	if d.Verdict != Allow || r == nil {
 		return d
 	}
-	theirs, ours := r.From, r.To
+	theirs := r.From
+	ours := r.To
 	if r.Outbound {
 		theirs, ours = ours, theirs
 	}
@@ -123,7 +125,8 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 			return refusal(Refuse, reason.WrongPLMN, "%v", err)
 		}
 	}
-	if d = r.attribute(peer); d.Verdict != Allow {
+	d = r.attribute(peer)
+	if d.Verdict != Allow {
 		return d
 	}
 	// A SEPP may serve several PLMNs. Each pair of them that the request names needs a link of its own.
@@ -138,7 +141,8 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 	}
 	for i, p := range partners {
 		if slices.Contains(named, p.PLMN) {
-			if d = v.authoriseEach(partners[i:i+1], locals, r, now); d.Verdict != Allow {
+			d = v.authoriseEach(partners[i:i+1], locals, r, now)
+			if d.Verdict != Allow {
 				break
 			}
 		}
@@ -196,7 +200,8 @@ func (v *View) authoriseEach(partners []Party, locals []PLMN, r *Request, now ti
 		return v.authorise(partners, "", r, now)
 	}
 	for _, own := range locals {
-		if d = v.authorise(partners, own, r, now); d.Verdict != Allow {
+		d = v.authorise(partners, own, r, now)
+		if d.Verdict != Allow {
 			break
 		}
 	}
@@ -257,7 +262,8 @@ func (v *View) connection(partners []Party, now time.Time) Decision {
 // own side of the link.
 func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) Decision {
 	// A release must pass after its slice has ended, and its token still names that slice.
-	closing, wanted := r.closing(), slices.Clone(r.Slices)
+	closing := r.closing()
+	wanted := slices.Clone(r.Slices)
 	var held []Slice
 	if r.Resource != nil {
 		held = r.Resource.Slices

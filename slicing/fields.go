@@ -147,7 +147,8 @@ func readPLMN(r *Request, value []byte) error {
 }
 
 func readSUPI(r *Request, value []byte) (err error) {
-	if r.supi, err = parseString(value); r.subscriber() != "" && r.supi != r.subscriber() {
+	r.supi, err = parseString(value)
+	if r.subscriber() != "" && r.supi != r.subscriber() {
 		r.unlisted = "a body about another subscriber than the path"
 	}
 	return err
@@ -304,7 +305,8 @@ func readCallback(r *Request, value []byte) error {
 	if kind := operationOf(http.MethodPost, u.Path).kind; kind != Unknown || u.Path == "" {
 		r.unsupported = "a callback without a path of its own"
 	}
-	r.From.URIs, r.Callbacks = append(r.From.URIs, NetworkOf(u.Hostname())), append(r.Callbacks, callbackAddress(*u))
+	r.From.URIs = append(r.From.URIs, NetworkOf(u.Hostname()))
+	r.Callbacks = append(r.Callbacks, callbackAddress(*u))
 	return nil
 }
 

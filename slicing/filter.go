@@ -71,7 +71,8 @@ func Filter(h http.Header, body []byte, home []Network, linked func(Slice) bool)
 		return nil, errors.New("the JSON is malformed")
 	}
 	f := filter{linked: linked, home: home}
-	if value, _ = f.prune("", value); value == nil {
+	value, _ = f.prune("", value)
+	if value == nil {
 		return nil, errors.New("it is about a slice without a link")
 	}
 	if !f.changed {
@@ -138,7 +139,8 @@ func (f *filter) object(name string, object map[string]any) (_ any, keep bool) {
 		if member == "newValue" {
 			as = path.Base(pointer)
 		}
-		if keep = !slices.Contains(opaque, member) && (!slices.Contains(keyed, name) || f.names(member)); keep {
+		keep = !slices.Contains(opaque, member) && (!slices.Contains(keyed, name) || f.names(member))
+		if keep {
 			object[member], keep = f.prune(as, value)
 		}
 		switch {

@@ -122,7 +122,8 @@ func (f *Follower) Run(ctx context.Context, act func(*View)) {
 
 // alarm logs a failure or an old view, at most once a minute.
 func (f *Follower) alarm(err error) {
-	now, asOf := f.cfg.Now(), f.View().AsOf
+	now := f.cfg.Now()
+	asOf := f.View().AsOf
 	if now.Sub(f.alarmed) < time.Minute {
 		return
 	}
@@ -176,7 +177,8 @@ func (f *Follower) readLedger() (changed bool, _ error) {
 	}
 	err := f.ledger.Read(func(s *mirror.State) error {
 		revision, err := s.Get(Name, []byte(keyRevision))
-		if changed = f.revision == nil || !bytes.Equal(revision, f.revision); err != nil || !changed {
+		changed = f.revision == nil || !bytes.Equal(revision, f.revision)
+		if err != nil || !changed {
 			return err
 		}
 		if f.anchors, err = readAnchors(s); err != nil {
@@ -201,7 +203,8 @@ func (f *Follower) readTerms() (found bool) {
 			err = reason.New(reason.OfferInvalid, "the terms are for other PLMNs than the link")
 		}
 		if err == nil {
-			f.terms[l.ID], found = new(offer.Terms), true
+			f.terms[l.ID] = new(offer.Terms)
+			found = true
 		} else if !errors.Is(err, fs.ErrNotExist) && !f.broken[l.ID] {
 			f.cfg.Log.Error("cannot use the terms of a link", "link", l.ID, "error", err)
 			f.broken[l.ID] = true

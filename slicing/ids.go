@@ -83,7 +83,8 @@ func ParseSlice(text string) (Slice, error) {
 	if err != nil || hasSD && (len(sd) != 6 || strings.Trim(sd, "0123456789abcdef") != "") {
 		return "", fmt.Errorf("%.20q is not an S-NSSAI such as 1 or 1-00000a", text)
 	}
-	if sst = strconv.FormatUint(n, 10); !hasSD || sd == "ffffff" {
+	sst = strconv.FormatUint(n, 10)
+	if !hasSD || sd == "ffffff" {
 		return Slice(sst), nil
 	}
 	return Slice(sst + "-" + sd), nil

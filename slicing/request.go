@@ -166,7 +166,8 @@ func (r *Request) parseHeader(h http.Header) error {
 		}
 		r.To.Networks = append(r.To.Networks, NetworkOf(u.Hostname()))
 		r.Prefix = strings.TrimSuffix(u.Path, "/")
-		r.URL.Host, r.URL.Path = u.Host, r.Prefix+r.Path
+		r.URL.Host = u.Host
+		r.URL.Path = r.Prefix + r.Path
 	}
 	if v := h[HeaderOrigin]; v != nil {
 		id, _, _ := strings.Cut(v[0], ";")

@@ -90,7 +90,9 @@ func callbackAddress(u url.URL) string {
 
 // AttachCallback makes the request a callback of a resource. A notification that a PDU session has ended is a Release.
 func (r *Request) AttachCallback(resource *Resource) {
-	r.Resource, r.Callback, r.Kind = resource, true, Use
+	r.Resource = resource
+	r.Callback = true
+	r.Kind = Use
 	if resource.Session && r.Released() {
 		r.Kind = Release
 	}

@@ -52,7 +52,8 @@ func (s Store) Resolve(text string) (id ID, err error) {
 	matches := 0
 	for candidate := range stored {
 		if text != "" && strings.HasPrefix(candidate.String(), text) {
-			id, matches = candidate, matches+1
+			id = candidate
+			matches = matches + 1
 		}
 	}
 	if matches != 1 {

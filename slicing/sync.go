@@ -100,12 +100,15 @@ func (s *Sync) Apply(ctx context.Context, v *View, now time.Time) (wrote bool, e
 	for plmn, bundle := range v.Bundles(now) {
 		files[string(plmn)+".pem"] = bundle
 	}
-	if wrote = !maps.EqualFunc(files, s.written, bytes.Equal); wrote {
+	wrote = !maps.EqualFunc(files, s.written, bytes.Equal)
+	if wrote {
 		if err := s.write(files); err != nil {
 			s.written = nil
 			return false, err
 		}
-		s.written, s.pending, s.failed = files, s.Hook != nil, time.Time{}
+		s.written = files
+		s.pending = s.Hook != nil
+		s.failed = time.Time{}
 	}
 	if s.pending && now.Sub(s.failed) >= hookPause {
 		if err := s.Hook(ctx); err != nil {

@@ -110,7 +110,8 @@ type route struct {
 
 // NewView indexes the anchors and links of v.
 func NewView(v View) *View {
-	v.anchors, v.links = map[Network][]*Anchor{}, map[route][]*Link{}
+	v.anchors = map[Network][]*Anchor{}
+	v.links = map[route][]*Link{}
 	for _, a := range v.Anchors {
 		v.anchors[a.PLMN.Network()] = append(v.anchors[a.PLMN.Network()], a)
 	}

@@ -102,7 +102,8 @@ func ParseOCSP(response, der, issuer []byte) (*OCSPAnswer, error) {
 		!basic.ReadASN1BitStringAsBytes(&a.signature) || !basic.SkipOptionalASN1(tag(0)) || !basic.Empty() {
 		return nil, badOCSP("not a BasicOCSPResponse")
 	}
-	a.signed, a.algorithm = data, profile.ParseSigAlg(algorithm)
+	a.signed = data
+	a.algorithm = profile.ParseSigAlg(algorithm)
 	return a, a.data(data, about)
 }
 

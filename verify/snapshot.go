@@ -106,7 +106,8 @@ func (s *Snapshot) Update(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
 			if n < next || n >= ledger.Chunks(e.LogIndex) {
 				return nil, reason.New(reason.BadSnapshotFile, "chunk %d is out of order or beyond the epoch", n)
 			}
-			changed[n], next = new(ledger.Chunk(record[8:])), n+1
+			changed[n] = new(ledger.Chunk(record[8:]))
+			next = n + 1
 		}
 	})
 }
@@ -190,7 +191,8 @@ func (s *Snapshot) with(e *Epoch, receipt []byte, changed map[uint64]*ledger.Chu
 	if n := slices.Index(next.chunks[len(s.chunks):], nil); n >= 0 {
 		return nil, reason.New(reason.BadSnapshotFile, "the new chunk %d is missing", len(s.chunks)+n)
 	}
-	if next.tree = s.tree.Overlay(hashes, uint64(len(next.chunks))); next.tree.Root() != e.StatusRoot {
+	next.tree = s.tree.Overlay(hashes, uint64(len(next.chunks)))
+	if next.tree.Root() != e.StatusRoot {
 		return nil, reason.New(reason.WrongStatusRoot, "%d chunks", len(next.chunks))
 	}
 	// This does not count the padding in the last chunk.

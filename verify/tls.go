@@ -117,7 +117,8 @@ func (p Peers) Server(base *tls.Config) (*tls.Config, error) {
 	}
 	c := own.clone(base, x509.ExtKeyUsageClientAuth)
 	// With ClientCAs set, clients would withhold other certificates.
-	c.ClientAuth, c.ClientCAs = tls.RequireAnyClientCert, nil
+	c.ClientAuth = tls.RequireAnyClientCert
+	c.ClientCAs = nil
 	return c, nil
 }
 
@@ -134,9 +135,11 @@ func (p Peers) Client(base *tls.Config) (*tls.Config, error) {
 }
 
 func (p *Peers) clone(base *tls.Config, usage x509.ExtKeyUsage) *tls.Config {
-	c, before := base.Clone(), base.VerifyConnection
+	c := base.Clone()
+	before := base.VerifyConnection
 	c.MinVersion = tls.VersionTLS13 // a client cannot staple before TLS 1.3
-	c.SessionTicketsDisabled, c.ClientSessionCache = true, nil
+	c.SessionTicketsDisabled = true
+	c.ClientSessionCache = nil
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
 		if err := p.verifyPeer(&cs, usage); err != nil {
 			return err
@@ -156,14 +159,16 @@ func (p *Peers) verifyPeer(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 	if n == 0 || n > 2 {
 		return reason.New(reason.PeerCertificate, "the peer sent %d certificates", n)
 	}
-	cert, issuer := cs.PeerCertificates[0], []byte(nil)
+	cert := cs.PeerCertificates[0]
+	issuer := []byte(nil)
 	if n == 2 {
 		if bytes.Equal(cert.RawIssuer, cert.RawSubject) {
 			return reason.New(reason.PeerCertificate, "the peer sent another certificate after a self-issued one")
 		}
 		issuer = cs.PeerCertificates[1].Raw
 	}
-	name, isServer := cmp.Or(p.Name, cs.ServerName), usage == x509.ExtKeyUsageServerAuth
+	name := cmp.Or(p.Name, cs.ServerName)
+	isServer := usage == x509.ExtKeyUsageServerAuth
 	if isServer && cert.VerifyHostname(name) != nil { // This saves fetching the proofs. Names.Match decides.
 		return reason.New(reason.PeerName, "%q", name)
 	}

@@ -212,7 +212,8 @@ func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
 		return receipt
 	}
 	extra.SetMemberChain(t.Chain())
-	if proof.Extra = ledger.Encode(extra); len(proof.Extra) > tlog.MaxExtra {
+	proof.Extra = ledger.Encode(extra)
+	if len(proof.Extra) > tlog.MaxExtra {
 		return receipt
 	}
 	return proof.Format()

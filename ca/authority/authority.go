@@ -279,7 +279,8 @@ func (a *Authority) setDates(cert *x509.Certificate, validity time.Duration, lim
 	if !now.Before(a.notAfter) {
 		return reason.New(reason.CANotUsable, "the CA expired at %s", a.notAfter.UTC().Format(time.RFC3339))
 	}
-	if cert.NotAfter = earlier(now.Add(validity), a.notAfter); cert.NotBefore.IsZero() {
+	cert.NotAfter = earlier(now.Add(validity), a.notAfter)
+	if cert.NotBefore.IsZero() {
 		cert.NotBefore = now.Add(-backdate)
 	}
 	if !limit.IsZero() {

@@ -101,7 +101,9 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 		return nil, err
 	}
 	// The ledger finds the device by its serialNumber, and refuses one in any other certificate.
-	d.PublicKey, d.Subject.SerialNumber, d.BasicConstraintsValid = req.PublicKey, req.Serial, true
+	d.PublicKey = req.PublicKey
+	d.Subject.SerialNumber = req.Serial
+	d.BasicConstraintsValid = true
 	if d.NotAfter.IsZero() || !req.NotAfter.IsZero() && req.NotAfter.Before(d.NotAfter) {
 		d.NotAfter = req.NotAfter
 	}
@@ -177,14 +179,17 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 		inventory[name] = escape(value)
 	}
 	subject := x509util.Subject{Organization: []string{a.cfg.Organization}, SerialNumber: escape(req.Serial)}
-	country, dns, ips := a.cfg.Country, req.DNSNames, strings.Fields(inventory[AttributeIP])
+	country := a.cfg.Country
+	dns := req.DNSNames
+	ips := strings.Fields(inventory[AttributeIP])
 	for _, ip := range req.IPs {
 		ips = append(ips, ip.String())
 	}
 	data := map[string]any{"Inventory": inventory}
 	switch {
 	case req.Template.IsDevice():
-		subject.OrganizationalUnit, dns = []string{req.Vendor}, strings.Fields(cmp.Or(inventory[AttributeDNS], own))
+		subject.OrganizationalUnit = []string{req.Vendor}
+		dns = strings.Fields(cmp.Or(inventory[AttributeDNS], own))
 		data["Device"] = map[string]string{
 			"Vendor":  req.Vendor,
 			"Serial":  subject.SerialNumber,
@@ -192,7 +197,8 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 			"DNSName": own,
 		}
 	case req.Template.isNF():
-		subject.Organization, country = []string{a.homeDomain()}, cmp.Or(country, "XX")
+		subject.Organization = []string{a.homeDomain()}
+		country = cmp.Or(country, "XX")
 	}
 	subject.Country = strings.Fields(country)
 	if i := slices.IndexFunc(dns, func(name string) bool { return len(name) <= maxAttribute }); i >= 0 {
@@ -339,7 +345,8 @@ func (a *Authority) checkAlternativeNames(d *Draft, kind Template, own string) e
 func looksLikeHost(name string) bool { return strings.Contains(name, ".") || name == "localhost" }
 
 func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
-	s, name := d.Subject, d.Subject.CommonName
+	s := d.Subject
+	name := d.Subject.CommonName
 	var err error
 	for _, value := range slices.Concat(s.Organization, s.OrganizationalUnit, s.Locality, s.Province, s.StreetAddress,
 		s.PostalCode) {
@@ -408,8 +415,10 @@ func (a *Authority) Preview(req Request) (*x509.Certificate, error) {
 		return nil, d.Locate(`"subject"`,
 			reason.New(reason.TemplateInvalid, "the ledger would refuse the certificate: %v", err))
 	}
-	chain, signer := a.Chain(), *a.cfg.Chain[0]
-	chain[0], signer.PublicKey = &signer, key.Public()
+	chain := a.Chain()
+	signer := *a.cfg.Chain[0]
+	chain[0] = &signer
+	signer.PublicKey = key.Public()
 	if err := ca.CheckIssued(cert, chain, a.cfg.Now()); err != nil {
 		return nil, d.Locate(`"subject"`, err)
 	}

@@ -138,7 +138,8 @@ type output struct {
 type mark struct{ offset, line int }
 
 func (o *output) Write(b []byte) (int, error) {
-	if o.steps++; o.steps > maxSteps || len(o.text)+len(b) > MaxText {
+	o.steps++
+	if o.steps > maxSteps || len(o.text)+len(b) > MaxText {
 		return 0, o.errorAt(len(o.text), reason.TemplateInvalid,
 			"the template runs too long or writes more than %d bytes", MaxText)
 	}

@@ -77,6 +77,7 @@ func (a *Authority) signRA(cert *x509.Certificate, validity time.Duration) (*x50
 		return nil, fmt.Errorf("encoding the subject: %w", err)
 	}
 	cert.RawSubject = ca.PermittedSubject(subject, cert.Subject.CommonName, a.cfg.Chain...)
-	cert.SerialNumber, cert.BasicConstraintsValid = newSerial(), true
+	cert.SerialNumber = newSerial()
+	cert.BasicConstraintsValid = true
 	return a.sign(cert, validity, time.Time{})
 }

@@ -19,7 +19,8 @@ func (d *Draft) keepWithin(old *x509.Certificate, now time.Time) error {
 	if old == nil {
 		return nil
 	}
-	had, got := alternativeNames(old), alternativeNames(d.Certificate)
+	had := alternativeNames(old)
+	got := alternativeNames(d.Certificate)
 	if id := d.request.NFInstanceID; id != "" {
 		got = append(got, "urn:uuid:"+id)
 	}

@@ -142,7 +142,8 @@ func (r Root) Replace(key crypto.Signer, name string, now time.Time, validity ti
 	}
 	s.OldWithNew, err = Root{s.Root, key, r.BaseURL}.crossCertify(r.Certificate, now)
 	if code, _ := reason.CodeOf(err); code == reason.ChainInvalid {
-		s.OldWithNew, err = nil, nil
+		s.OldWithNew = nil
+		err = nil
 	}
 	return s, err
 }
@@ -186,7 +187,9 @@ func (r Root) certify(
 			return nil, fmt.Errorf("creating a CA certificate: %w", err)
 		}
 	}
-	template.SerialNumber, template.IsCA, template.BasicConstraintsValid = newSerial(), true, true
+	template.SerialNumber = newSerial()
+	template.IsCA = true
+	template.BasicConstraintsValid = true
 	template.NotBefore, template.NotAfter = now.Add(-backdate), now.Add(validity)
 	template.Policies = []x509.OID{policyOID(anyPolicy)}
 	parent := template
@@ -202,7 +205,8 @@ func (r Root) certify(
 			template.CRLDistributionPoints = []string{r.BaseURL + ca.CRLPath(parent) + ".crl"}
 		}
 	}
-	template.NotAfter, template.AuthorityKeyId = earlier(template.NotAfter, parent.NotAfter), parent.SubjectKeyId
+	template.NotAfter = earlier(template.NotAfter, parent.NotAfter)
+	template.AuthorityKeyId = parent.SubjectKeyId
 	if cert, err = x509util.CreateCertificate(template, parent, template.PublicKey, r.Key); err != nil {
 		return nil, fmt.Errorf("creating a CA certificate: %w", err)
 	}

@@ -57,14 +57,16 @@ type kind struct {
 }
 
 func (t Template) kind() (kind, bool) {
-	id, validity := uint16(0), year
+	id := uint16(0)
+	validity := year
 	switch t {
 	case SmallCell:
 		id = profile.SmallCell
 	case IoT:
 		id = profile.IoT
 	case Server:
-		id, validity = profile.Server, 90*24*time.Hour
+		id = profile.Server
+		validity = 90 * 24 * time.Hour
 	case Gateway:
 		id = profile.Gateway
 	case NF, SEPP:
@@ -162,8 +164,10 @@ func (a *Authority) CheckKey(req Request) error {
 
 // Effective returns a template's definition with the validity and the key types of its kind, where it sets none.
 func (a *Authority) Effective(p *Program) Definition {
-	def, base := p.Definition, a.builtins[p.Kind]
-	if def.Validity = cmp.Or(def.Validity, base.Validity); len(def.Keys) == 0 {
+	def := p.Definition
+	base := a.builtins[p.Kind]
+	def.Validity = cmp.Or(def.Validity, base.Validity)
+	if len(def.Keys) == 0 {
 		def.Keys = base.Keys
 	}
 	return def

@@ -71,7 +71,8 @@ func parseName(name string) (scheme, address string, o options, err error) {
 	if found && (scheme == "file" || scheme == "at" || scheme == "pcsc") {
 		address, query, _ = strings.Cut(address, "?")
 	} else {
-		scheme, address = "file", name
+		scheme = "file"
+		address = name
 	}
 	if address == "" && scheme != "pcsc" {
 		return "", "", o, fmt.Errorf("%q does not name a card; want %s", name, NameHelp)

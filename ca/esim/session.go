@@ -124,7 +124,8 @@ func (s *session) exchange(apdu []byte) ([]byte, error) {
 		}
 		end := len(response) - 2
 		data = append(data, response[:end]...)
-		sw1, sw2 := response[end], response[end+1]
+		sw1 := response[end]
+		sw2 := response[end+1]
 		result := status(sw1)<<8 | status(sw2)
 		switch {
 		case result == statusOK, result == statusUpdated:

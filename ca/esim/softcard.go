@@ -106,11 +106,15 @@ func (c *softCard) execute(apdu []byte) ([]byte, error) {
 	if len(apdu) < 4 {
 		return nil, statusLength
 	}
-	cla, ins, p1, p2 := apdu[0], apdu[1], apdu[2], apdu[3]
+	cla := apdu[0]
+	ins := apdu[1]
+	p1 := apdu[2]
+	p2 := apdu[3]
 	var data []byte
 	if len(apdu) > 5 {
 		// The expected length may follow.
-		if data = apdu[5:]; len(data) != int(apdu[4]) && len(data) != int(apdu[4])+1 {
+		data = apdu[5:]
+		if len(data) != int(apdu[4]) && len(data) != int(apdu[4])+1 {
 			return nil, statusLength
 		}
 		data = data[:apdu[4]]
@@ -126,7 +130,8 @@ func (c *softCard) execute(apdu []byte) ([]byte, error) {
 	case ins == insManageChannel:
 		return c.manageChannel(p1, p2)
 	case ins == insSelect:
-		if channel.selected = p1 == selectByName && string(data) == defaultAID; !channel.selected {
+		channel.selected = p1 == selectByName && string(data) == defaultAID
+		if !channel.selected {
 			return nil, statusNoFile
 		}
 		return nil, nil

@@ -72,7 +72,8 @@ func (k *externalKey) call(data []byte, sign func([]byte) ([]byte, error)) ([]by
 	if isCard(k.name) {
 		limit = cardTimeout
 	}
-	done, timeout := make(chan error, 1), time.After(limit)
+	done := make(chan error, 1)
+	timeout := time.After(limit)
 	select {
 	case k.calls <- struct{}{}:
 		go func(own []byte) {

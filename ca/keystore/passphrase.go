@@ -84,9 +84,11 @@ func IsEncrypted(name string) (bool, error) {
 // GivenPassphrase returns the passphrase that a key's URI or the environment names, and whether one of them does. The
 // name may be empty. It asks nobody.
 func GivenPassphrase(name string) (_ []byte, given bool, _ error) {
-	file, read := os.Getenv("QUORATE_KEY_PASSPHRASE_FILE"), os.ReadFile
+	file := os.Getenv("QUORATE_KEY_PASSPHRASE_FILE")
+	read := os.ReadFile
 	if u, err := uri.Parse(name); IsURI(name) && err == nil && u.Get("pin-source") != "" {
-		file, read = u.Get("pin-source"), readSmall
+		file = u.Get("pin-source")
+		read = readSmall
 	}
 	if file != "" {
 		data, err := read(file)

@@ -101,7 +101,8 @@ func (t *token) failed(name string, key crypto.Signer) {
 
 func (t *token) disconnect() {
 	_ = t.connection.Close() // The token may be gone.
-	t.connection, t.signers = nil, nil
+	t.connection = nil
+	t.signers = nil
 }
 
 // A tokenKey is a key in a token. After a failure it connects again.

@@ -97,7 +97,8 @@ func openAlarmStore(c *ledgerCopy, now func() time.Time, log *slog.Logger) (*ala
 		return nil, err
 	}
 	for i := range all {
-		a, id := &all[i], alarmID{all[i].Code, all[i].Subject}
+		a := &all[i]
+		id := alarmID{all[i].Code, all[i].Subject}
 		if a.Cleared == 0 {
 			b.open[id] = a
 		}
@@ -136,7 +137,8 @@ func (b *alarmStore) restore(all []Alarm) error {
 	}
 	for _, a := range all {
 		raised := a
-		raised.Cleared, raised.Why = 0, ""
+		raised.Cleared = 0
+		raised.Why = ""
 		put(a.RaisedAt, "raised", raised)
 		put(a.ClearedAt, "cleared", a)
 	}
@@ -233,7 +235,8 @@ func (b *alarmStore) raise(f problem) error {
 			return err
 		}
 	}
-	c.Alarms, c.Events = c.Alarms+1, c.Events+1
+	c.Alarms = c.Alarms + 1
+	c.Events = c.Events + 1
 	b.open[id] = a
 	b.stage("raised", a)
 	return nil
@@ -241,13 +244,16 @@ func (b *alarmStore) raise(f problem) error {
 
 func (b *alarmStore) stage(event string, a *Alarm) {
 	b.staged[alarmKey+string(binary.BigEndian.AppendUint64(nil, a.Number))] = ledger.Encode(*a)
-	b.lines, b.events = append(b.lines, line(event, *a)), append(b.events, *a)
+	b.lines = append(b.lines, line(event, *a))
+	b.events = append(b.events, *a)
 }
 
 // clear stages the clearing of an alarm.
 func (b *alarmStore) clear(a *Alarm, why string) {
 	b.copy.Events++
-	a.Cleared, a.ClearedAt, a.Why = b.now().Unix(), b.copy.Events, why
+	a.Cleared = b.now().Unix()
+	a.ClearedAt = b.copy.Events
+	a.Why = why
 	delete(b.open, alarmID{a.Code, a.Subject})
 	b.stage("cleared", a)
 }
@@ -286,7 +292,8 @@ func (b *alarmStore) flush() error {
 	for _, a := range b.events {
 		b.logEvent(a)
 	}
-	b.lines, b.events = nil, nil
+	b.lines = nil
+	b.events = nil
 	return nil
 }
 

@@ -91,7 +91,8 @@ func checkAges(
 	trusted := false
 	for _, s := range all {
 		if s.v != nil {
-			trusted, newest = true, max(newest, s.v.Time)
+			trusted = true
+			newest = max(newest, s.v.Time)
 		}
 	}
 	if !trusted {

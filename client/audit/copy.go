@@ -167,7 +167,9 @@ func mayBeCopy(fsys vfs.FS, dir string) error {
 // checkChannel returns an error if the copy belongs to another channel. It assigns a new copy to the given one.
 func (c *ledgerCopy) checkChannel(origin, channel string) error {
 	if c.Version == 0 {
-		c.Version, c.Origin, c.Channel = progressVersion, origin, channel
+		c.Version = progressVersion
+		c.Origin = origin
+		c.Channel = channel
 	}
 	if c.Channel != channel || path.Dir(c.Origin) != path.Dir(origin) { // The last path element is the log number.
 		return fmt.Errorf("the copy in %s belongs to %s, not to %s", c.dir, path.Dir(c.Origin), path.Dir(origin))
@@ -182,7 +184,8 @@ func (c *ledgerCopy) close() (err error) {
 	if c.index != nil {
 		err = errors.Join(err, c.index.db.Close())
 	}
-	c.tiles, c.index = nil, nil
+	c.tiles = nil
+	c.index = nil
 	return err
 }
 
@@ -267,8 +270,10 @@ func (c *ledgerCopy) validate(entries [][]byte) (*validated, error) {
 			return nil, err
 		}
 		j.out.Add(out)
-		j.layers, j.entries, st, j.blocks = append(j.layers, next), entries[:len(j.entries)+len(block)],
-			next, j.blocks+1
+		j.layers = append(j.layers, next)
+		j.entries = entries[:len(j.entries)+len(block)]
+		st = next
+		j.blocks = j.blocks + 1
 	}
 	return j, nil
 }
@@ -294,7 +299,8 @@ func (c *ledgerCopy) noteChanges(j *validated, next, before *state.State, block 
 		if err != nil {
 			return err
 		}
-		now, base := ledger.Chunk(raw), binary.BigEndian.Uint64([]byte(key[1:]))*ledger.ChunkEntries
+		now := ledger.Chunk(raw)
+		base := binary.BigEndian.Uint64([]byte(key[1:])) * ledger.ChunkEntries
 		for index := base; index < min(base+ledger.ChunkEntries, first); index++ {
 			if now.Get(index) != old.Get(index) {
 				j.changed = append(j.changed, index)

@@ -139,7 +139,8 @@ func (a *Auditor) Renew(p *tlog.Policy) error {
 		}
 		nodes = append(nodes, &node{url: client.RedactURL(url), secretURL: url, client: c})
 	}
-	a.cfg.Policy, a.nodes = p, nodes
+	a.cfg.Policy = p
+	a.nodes = nodes
 	return nil
 }
 

@@ -132,7 +132,8 @@ func (errForked) Error() string { return "the checkpoint conflicts with the audi
 // follow extends the copy to a trusted checkpoint with entries from one node. It fetches, proves, validates and stores
 // them piece by piece.
 func (a *Auditor) follow(ctx context.Context, n *node, note []byte, v *tlog.Verified) error {
-	c, t := a.copy, n.tiles(ctx)
+	c := a.copy
+	t := n.tiles(ctx)
 	if err := t.consistency(v, c.Size, c.Root); err != nil {
 		if proof := t.otherHistory(v, c.Size, c.Root); proof != nil {
 			return errForked{proof}

@@ -21,11 +21,13 @@ func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
 	var failed error
 	// first returns the lowest height whose block time is t or later.
 	first := func(t time.Time) uint64 {
-		lo, hi := uint64(0), last+1
+		lo := uint64(0)
+		hi := last + 1
 		for lo < hi {
 			mid := (lo + hi) / 2
 			b, err := c.block(mid)
-			if failed = cmp.Or(failed, err); err != nil || !b.Time.Time().Before(t) {
+			failed = cmp.Or(failed, err)
+			if err != nil || !b.Time.Time().Before(t) {
 				hi = mid
 			} else {
 				lo = mid + 1
@@ -33,7 +35,8 @@ func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
 		}
 		return lo
 	}
-	low, high := uint64(0), last
+	low := uint64(0)
+	high := last
 	if !from.IsZero() {
 		low = first(from)
 	}
@@ -260,7 +263,9 @@ func (w *walker) end() error {
 			return fmt.Errorf("reading a namespace: %w", err)
 		}
 		x := w.space(ledger.OrgID(rec.Key))
-		x.Type, x.Value, x.Ended = ledger.NamespaceTypeName(n.Type), n.Value, n.Ended != 0
+		x.Type = ledger.NamespaceTypeName(n.Type)
+		x.Value = n.Value
+		x.Ended = n.Ended != 0
 		row := w.row(n.Owner)
 		row.Namespaces = append(row.Namespaces, *x)
 	}

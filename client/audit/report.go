@@ -143,7 +143,8 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	}
 	if len(c.Note) > 0 {
 		sum := ledger.Sum(c.Note)
-		out.Log.Checkpoint, out.Log.CheckpointHash = string(c.Note), hex.EncodeToString(sum[:])
+		out.Log.Checkpoint = string(c.Note)
+		out.Log.CheckpointHash = hex.EncodeToString(sum[:])
 	}
 	if err := c.members(out); err != nil {
 		return nil, err

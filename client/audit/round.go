@@ -51,9 +51,11 @@ type RefusalCount struct {
 
 func (c *Checked) add(j *validated) {
 	c.Blocks += j.blocks
-	c.Transactions, c.Operations, c.Refusals = c.Transactions+j.out.Transactions, c.Operations+j.out.Operations,
-		c.Refusals+j.out.Refusals
-	c.Signers, c.Unlogged = c.Signers+j.out.Signers, c.Unlogged+j.out.Unlogged
+	c.Transactions = c.Transactions + j.out.Transactions
+	c.Operations = c.Operations + j.out.Operations
+	c.Refusals = c.Refusals + j.out.Refusals
+	c.Signers = c.Signers + j.out.Signers
+	c.Unlogged = c.Unlogged + j.out.Unlogged
 	for code, n := range j.out.Taken {
 		i, found := slices.BinarySearchFunc(c.Taken, code, func(t RefusalCount, code reason.Code) int {
 			return int(t.Code) - int(code)
@@ -135,7 +137,8 @@ func (r *round) raise(fs ...problem) error {
 // addStandIns replaces the nodes that follow the configured ones. Alarms and the copy name them by their member, which
 // could otherwise fill both by announcing a new URL for each round.
 func (a *Auditor) addStandIns(ctx context.Context) {
-	if a.nodes = a.nodes[:len(a.cfg.Nodes)]; a.cfg.StandIns == nil {
+	a.nodes = a.nodes[:len(a.cfg.Nodes)]
+	if a.cfg.StandIns == nil {
 		return
 	}
 	nodes := a.cfg.StandIns(ctx)
@@ -187,10 +190,13 @@ func (r *round) checkCheckpoints(context.Context) error {
 func (c *ledgerCopy) seen(s nodeCheckpoint, now time.Time) {
 	i := slices.IndexFunc(c.Nodes, func(n seenNode) bool { return n.URL == s.url })
 	if i < 0 {
-		i, c.Nodes = len(c.Nodes), append(c.Nodes, seenNode{URL: s.url})
+		i = len(c.Nodes)
+		c.Nodes = append(c.Nodes, seenNode{URL: s.url})
 	}
 	if n := &c.Nodes[i]; s.v.Size >= n.Size {
-		n.Size, n.Note, n.Time = s.v.Size, s.note, s.v.Time
+		n.Size = s.v.Size
+		n.Note = s.note
+		n.Time = s.v.Time
 	}
 	c.cosigned(s.v, now)
 }
@@ -210,7 +216,8 @@ func (c *ledgerCopy) cosigned(v *tlog.Verified, now time.Time) {
 		}
 		i := slices.IndexFunc(c.Members, func(m seenName) bool { return m.Name == name })
 		if i < 0 {
-			i, c.Members = len(c.Members), append(c.Members, seenName{Name: name})
+			i = len(c.Members)
+			c.Members = append(c.Members, seenName{Name: name})
 		}
 		c.Members[i].Time = max(c.Members[i].Time, v.Times[k])
 	}
@@ -458,7 +465,8 @@ func (c *ledgerCopy) missing(size uint64) (time.Time, bool) {
 	if size >= c.Size || c.Size == 0 {
 		return time.Time{}, false
 	}
-	lo, hi := uint64(0), c.state.Channel().Height
+	lo := uint64(0)
+	hi := c.state.Channel().Height
 	for lo < hi { // Find the first block that starts at or after size.
 		mid := (lo + hi) / 2
 		if b, err := c.block(mid); err != nil || b.First >= size {

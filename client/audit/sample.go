@@ -157,7 +157,8 @@ func (r *round) sampleNode(
 func (r *round) checkOCSP(
 	ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet,
 ) error {
-	c, n := r.copy, tiles.n
+	c := r.copy
+	n := tiles.n
 	if cert, err := profile.ParseIssued(x.der); err == nil && cert.SharesSerialNumber() {
 		return nil
 	}
@@ -213,7 +214,8 @@ func (r *round) checkOCSP(
 	case wrong:
 		f := problem{code: code, subject: n.url, text: text, evidence: evidence()}
 		if code != reason.AnswerRefused {
-			f.subject, f.logIndex = fmt.Sprintf("%s, entry %d", n.url, x.logIndex), &x.logIndex
+			f.subject = fmt.Sprintf("%s, entry %d", n.url, x.logIndex)
+			f.logIndex = &x.logIndex
 		}
 		return r.raise(f)
 	}
@@ -230,7 +232,8 @@ type recordingVerifier struct {
 // Verify implements tlog.NoteVerifier.
 func (m *recordingVerifier) Verify(note []byte) (*tlog.Verified, error) {
 	v, err := m.NoteVerifier.Verify(note)
-	m.note, m.last = note, v
+	m.note = note
+	m.last = v
 	return v, err
 }
 

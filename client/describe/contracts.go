@@ -23,7 +23,8 @@ func deploy(op *ledger.Deploy) *Description {
 	case op.Paused:
 		x = summary("pause contract %s", op.Name)
 	}
-	x.Record, x.Source = "contract "+op.Name, op.Parts
+	x.Record = "contract " + op.Name
+	x.Source = op.Parts
 	return x.set("paused", "%t", op.Paused)
 }
 

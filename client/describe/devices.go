@@ -109,7 +109,8 @@ func (n Names) transfer(op *ledger.Transfer) *Description {
 }
 
 func (n Names) activate(op *ledger.Activate) *Description {
-	x, many := offerable("activate %s", n.DeviceName(op.Target)), counted("activate %s devices")
+	x := offerable("activate %s", n.DeviceName(op.Target))
+	many := counted("activate %s devices")
 	if op.Independent {
 		x = offerable("activate %s independently of its vendor", n.DeviceName(op.Target))
 		many = counted("activate %s devices independently of their vendor")

@@ -39,7 +39,8 @@ func (n Names) propose(op *ledger.Propose) *Description {
 	for _, body := range op.Bodies {
 		part := Operation(wire.Operation{Body: body}, n)
 		x.add("operation", "%s", part.Summary)
-		x.Details, x.Keys = append(x.Details, part.Details...), append(x.Keys, part.Keys...)
+		x.Details = append(x.Details, part.Details...)
+		x.Keys = append(x.Keys, part.Keys...)
 		x.Err = cmp.Or(x.Err, part.Err)
 	}
 	return x
@@ -60,11 +61,13 @@ func parameters(op *ledger.Parameters) *Description {
 }
 
 func (n Names) rule(op *ledger.RuleChange) *Description {
-	x, scope := summary("set an admission rule"), op.Scope()
+	x := summary("set an admission rule")
+	scope := op.Scope()
 	if op.Text == "" {
 		x = summary("remove an admission rule")
 	}
-	x.Record, x.Text = fmt.Sprintf("rule %d %s", scope.Profile, scope.Organisation), op.Text
+	x.Record = fmt.Sprintf("rule %d %s", scope.Profile, scope.Organisation)
+	x.Text = op.Text
 	x.add("scope", "%s", RuleScope(scope, n))
 	if op.Text != "" {
 		x.add("rule", "SHA-256 %x", ledger.TextHash(op.Text))
@@ -77,7 +80,8 @@ func (n Names) rule(op *ledger.RuleChange) *Description {
 
 // RuleScope describes the certificates that an admission rule applies to.
 func RuleScope(s ledger.RuleScope, names Names) string {
-	who, what := "every organisation", "every profile"
+	who := "every organisation"
+	what := "every profile"
 	if !s.Organisation.IsZero() {
 		who = "organisation " + names.recordName(s.Organisation)
 	}

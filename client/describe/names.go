@@ -60,7 +60,8 @@ type Key struct {
 func newKey(owner, role string, spki []byte) Key {
 	algorithm := "invalid key"
 	if key, err := profile.ParseCertifiedKey(spki); err == nil {
-		if algorithm = key.Kind.String(); key.Kind == profile.RSA {
+		algorithm = key.Kind.String()
+		if key.Kind == profile.RSA {
 			algorithm = fmt.Sprintf("RSA-%d", key.Bits)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // plural lets a review merge x with the operations that differ from it only in their target. many returns
 // their summary, as [Description.Plural] does.
 func (x *Description) plural(target ledger.Hash, many func(count, holders string) *Description) *Description {
-	x.Target, x.Plural = target, func(count, holders string) *Description {
+	x.Target = target
+	x.Plural = func(count, holders string) *Description {
 		all := many(count, holders)
 		all.Details = slices.DeleteFunc(slices.Clone(x.Details), aboutTarget)
 		return all

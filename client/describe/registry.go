@@ -18,7 +18,8 @@ func organisation(op *ledger.Organisation, id string) *Description {
 		SM2: unlessZero(op.SM2), LegacyRSA: unlessZero(op.LegacyRSA), State: new(ledger.OrgActive),
 	})
 	x.admins(op.Name, op.AdminM, op.AdminKeys)
-	if x.Record = "organisation " + id; id != "" {
+	x.Record = "organisation " + id
+	if id != "" {
 		x.add("id", "%s", id)
 	}
 	return x
@@ -51,7 +52,8 @@ func (n Names) organisationChange(op *ledger.OrganisationChange) *Description {
 	x.admins(n.recordName(op.Organisation), op.AdminM, spkis)
 	removed := slices.Clone(lookUp(n.Admins, op.Organisation))
 	for _, admin := range op.Admins {
-		id, label := ledger.Sum(admin.SPKI), "new key"
+		id := ledger.Sum(admin.SPKI)
+		label := "new key"
 		if len(admin.Possession) == 0 { // The ledger accepts this only for a current admin key.
 			label = "kept key"
 		}

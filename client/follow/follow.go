@@ -122,7 +122,8 @@ func (f *Follower) Run(ctx context.Context) { _ = f.RunUntil(ctx, func(error) bo
 // first, it returns ctx.Err().
 func (f *Follower) RunUntil(ctx context.Context, fatal func(error) bool) error {
 	for {
-		began, before := time.Now(), f.State().Size
+		began := time.Now()
+		before := f.State().Size
 		got, err := f.step(ctx, request{wait: longPoll, timeout: pageTimeout})
 		var pause time.Duration
 		switch {
@@ -255,10 +256,12 @@ func (f *Follower) readPage(ctx context.Context, r request) (outcome, error) {
 		if err := f.resume(requestCtx); err != nil {
 			return outcome{}, err
 		}
-		r.wait, f.turnBegan = 0, time.Now()
+		r.wait = 0
+		f.turnBegan = time.Now()
 	} else if time.Since(f.turnBegan) >= f.cfg.Turn {
 		f.feed.NextNode()
-		r.wait, f.turnBegan = 0, time.Now()
+		r.wait = 0
+		f.turnBegan = time.Now()
 	} else if !f.latest {
 		r.wait = 0
 	}
@@ -285,7 +288,8 @@ func (f *Follower) resume(ctx context.Context) error {
 	if at != (tlog.Checkpoint{Size: at.Size}) {
 		root = &at.Root
 	}
-	f.at, f.tail = at, nil
+	f.at = at
+	f.tail = nil
 	if f.feed, err = f.cfg.Client.Follow(ctx, at.Size, root); err != nil {
 		return err
 	}
@@ -307,13 +311,15 @@ func (f *Follower) deliver(ctx context.Context, page *client.Followed) error {
 		return nil
 	}
 	n := len(f.tail) - int(known.Size-b.End.Size)
-	b.Events, f.tail = f.tail[:n:n], f.tail[n:]
+	b.Events = f.tail[:n:n]
+	f.tail = f.tail[n:]
 	if err := f.cfg.Sink.Apply(ctx, b); err != nil {
 		return err
 	}
 	var asOf time.Time
 	if b.Latest {
-		asOf, f.refusals = b.AsOf, 0
+		asOf = b.AsOf
+		f.refusals = 0
 	}
 	f.at = b.End
 	f.advance(b.End.Size, asOf)
@@ -328,7 +334,8 @@ func (f *Follower) advance(size uint64, asOf time.Time) {
 	}
 	if size != f.state.Size {
 		close(f.advanced)
-		f.state.Size, f.advanced = size, make(chan struct{})
+		f.state.Size = size
+		f.advanced = make(chan struct{})
 	}
 }
 

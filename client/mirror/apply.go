@@ -97,7 +97,8 @@ func (tx *Tx) apply(index uint64, raw []byte) (err error) {
 			return err
 		}
 		tx.at.SetBack += tx.at.BlockTime - min(tx.at.BlockTime, header.Time)
-		tx.at.BlockTime, tx.at.MemberSet = header.Time, e.Epoch.MemberSet
+		tx.at.BlockTime = header.Time
+		tx.at.MemberSet = e.Epoch.MemberSet
 	}
 	if e.Op != nil {
 		if _, e.Args, err = ledger.ParseBody(e.Op.Body); err != nil {
@@ -148,7 +149,8 @@ func (tx *Tx) operation(e *Entry) error {
 	for run := range effects.StatusChanges(e.Index) {
 		to := entryStatus{Status: run.Status, Cause: e.Index, Since: effects.Time}
 		if a := effects.Advance; a != nil && run.First == e.Index {
-			to.Since, to.Reason = a.Time, a.Reason
+			to.Since = a.Time
+			to.Reason = a.Reason
 		} else if run.Status == ledger.Suspended {
 			to.Reason = ledger.CertificateHold
 		} else if change := ledger.ChangeOf(e.Args); change != nil {
@@ -177,7 +179,8 @@ func (tx *Tx) operation(e *Entry) error {
 
 // publish records a certificate. An identity certificate also creates or updates its device.
 func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
-	owner, only := e.Op.Effects.Owner, tx.mirror.cfg.Owner
+	owner := e.Op.Effects.Owner
+	only := tx.mirror.cfg.Owner
 	if tx.limited() && p.CA == nil || only != (ledger.OrgID{}) && owner != nil && *owner != only {
 		return nil
 	}
@@ -199,7 +202,8 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	}
 	record := newCertificateRecord(e.Index, p, cert, effects)
 	if tx.limited() {
-		record.Device, record.CAKey = nil, effects.Endorser
+		record.Device = nil
+		record.CAKey = effects.Endorser
 	}
 	hash := ledger.Sum(p.Certificate)
 	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))
@@ -216,7 +220,8 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 		tx.at.LastChange = e.Index // Its operator certificates depend on its identity certificates.
 	}
 	if _, rekey := e.Args.(*ledger.Rekey); rekey {
-		if d.Identities = nil; d.Independent && !slices.Contains(d.Kept, p.Profile) {
+		d.Identities = nil
+		if d.Independent && !slices.Contains(d.Kept, p.Profile) {
 			d.Kept = append(d.Kept, p.Profile)
 		}
 	}
@@ -255,14 +260,16 @@ func (tx *Tx) lifecycleStep(e *Entry, step ledger.LifecycleStep) error {
 			return err
 		}
 	case *ledger.Transfer, *ledger.Return:
-		d.Activation, d.Independent = 0, false
+		d.Activation = 0
+		d.Independent = false
 	}
 	return errors.Join(tx.putDevice(&d, effects), tx.noteIdentities(&d, e.Index))
 }
 
 // putDevice stores a device with the vendor and the holder that the effects name.
 func (tx *Tx) putDevice(d *deviceRecord, effects *ledger.Effects) error {
-	d.Vendor, d.Holder = *effects.Owner, *effects.Owner
+	d.Vendor = *effects.Owner
+	d.Holder = *effects.Owner
 	if effects.HolderID != nil {
 		d.Holder = *effects.HolderID
 	}

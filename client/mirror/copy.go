@@ -45,7 +45,8 @@ func Import(ctx context.Context, cfg Config, from io.Reader) (size uint64, err e
 	if _, err := os.Stat(dir); err == nil {
 		return 0, fmt.Errorf("%s exists already; to replace it, stop the program that uses it and delete it", dir)
 	}
-	cfg.Dir, cfg.Rebuild = dir+".new", false
+	cfg.Dir = dir + ".new"
+	cfg.Rebuild = false
 	defer os.RemoveAll(cfg.Dir)
 	if err := errors.Join(os.RemoveAll(cfg.Dir), os.MkdirAll(cfg.Dir, 0o700)); err != nil {
 		return 0, err

@@ -52,7 +52,8 @@ func (m *Mirror) prune(batch *pebble.Batch, asOf time.Time) error {
 	if asOf.Sub(m.pruned) < pruneInterval {
 		return nil
 	}
-	due, n := indexKey(keyExpiry, uint64(max(asOf.Add(-Retention).Unix(), 0))), 0
+	due := indexKey(keyExpiry, uint64(max(asOf.Add(-Retention).Unix(), 0)))
+	n := 0
 	for r, err := range scan(m.db, []byte{keyExpiry}, []byte{keyExpiry}) {
 		if err != nil || n == maxPruned {
 			return err // The next transaction continues.

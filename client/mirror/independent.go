@@ -67,7 +67,8 @@ func (s *State) HeldChanges(from uint64) iter.Seq2[ledger.Hash, error] {
 	return func(yield func(ledger.Hash, error) bool) {
 		for r, err := range scan(s.snapshot, []byte{keyHeld}, indexKey(keyHeld, from)) {
 			var device ledger.Hash
-			if copy(device[:], r.Value); !yield(device, err) {
+			copy(device[:], r.Value)
+			if !yield(device, err) {
 				return
 			}
 		}

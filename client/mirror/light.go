@@ -210,7 +210,8 @@ func (l *Light) Run(ctx context.Context) {
 			if ctx.Err() == nil {
 				l.report(err)
 			}
-			if sleep(turn, updatePause); err != nil || l.cfg.Client.AwaitSize(turn, l.Size()+1, nodeTurn) != nil {
+			sleep(turn, updatePause)
+			if err != nil || l.cfg.Client.AwaitSize(turn, l.Size()+1, nodeTurn) != nil {
 				sleep(turn, failurePause)
 			}
 		}
@@ -250,13 +251,15 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.updateTimeout)
 	defer cancel()
-	bulk, last := s.bulk, k.position.Tree
+	bulk := s.bulk
+	last := k.position.Tree
 	next, err := l.cfg.Client.Snapshot(ctx, s.statuses, func(next *verify.Snapshot) (err error) {
 		if least := max(size, last.Size); next.Size < least {
 			return reason.New(reason.Stale, "the snapshot covers %d log entries, but the log has at least %d",
 				next.Size, least)
 		}
-		if bulk = s.bulk; last.Size > s.Size {
+		bulk = s.bulk
+		if last.Size > s.Size {
 			err = l.cfg.Client.Continues(ctx, last, next.Tree())
 		}
 		hash := next.QuorumRevocations
@@ -272,7 +275,8 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 		return fmt.Errorf("updating the snapshot in %s: %w", l.cfg.Dir, err)
 	}
 	l.updateTimeout = nodeTurn
-	if k.position.Tree = next.Tree(); next.Tree() != last {
+	k.position.Tree = next.Tree()
+	if next.Tree() != last {
 		l.mu.Lock()
 		data, _ := json.Marshal(k.position) // It cannot fail.
 		l.mu.Unlock()

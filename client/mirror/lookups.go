@@ -158,18 +158,21 @@ func (l *Light) await(ctx context.Context, p *Peer, connected bool) *watched {
 	l.mu.Lock()
 	x := l.pending[p.Hash]
 	l.mu.Unlock()
-	leave, err := func() {}, error(nil)
+	leave := func() {}
+	err := error(nil)
 	if x == nil && !connected {
 		if leave, err = l.slots.Occupy(ctx, p.Client, nil); err != nil {
 			return &watched{err: reason.New(reason.PeerLookupLimit, "%v", err)}
 		}
 	}
 	l.mu.Lock()
-	if x = cmp.Or(x, l.pending[p.Hash]); x != nil {
+	x = cmp.Or(x, l.pending[p.Hash])
+	if x != nil {
 		leave()
 	} else {
 		x = &lookup{hash: p.Hash, der: p.DER, leave: leave, done: make(chan struct{})}
-		l.pending[x.hash], l.queue = x, append(l.queue, x)
+		l.pending[x.hash] = x
+		l.queue = append(l.queue, x)
 		l.queued.Signal()
 	}
 	l.mu.Unlock()
@@ -227,7 +230,9 @@ func (l *Light) askEveryNode(ctx context.Context, k *knowledge, batch []*lookup)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	nodes := l.cfg.Client.Each()
-	ids, size, answers := deviceIDs(batch), l.Size(), make(chan deviceAnswer, len(nodes))
+	ids := deviceIDs(batch)
+	size := l.Size()
+	answers := make(chan deviceAnswer, len(nodes))
 	for _, node := range nodes {
 		requests.Go(func() { answers <- askDevices(ctx, node, ids, size, opinionTimeout) })
 	}
@@ -257,7 +262,8 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 			cause = cmp.Or(cause, errors.New("too few members show its device"))
 			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cause)
 		}
-		to, from := &w.under.admitted, &w.under.refused
+		to := &w.under.admitted
+		from := &w.under.refused
 		if c == nil || !l.cfg.Admits(c) {
 			to, from, w.retry = from, to, time.Now().Add(refusalTime)
 		}
@@ -277,11 +283,13 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lookup) error {
 	var ders [][]byte
 	for _, x := range batch {
-		ders, x.result = append(ders, x.der), &watched{under: k}
+		ders = append(ders, x.der)
+		x.result = &watched{under: k}
 	}
 	// An absence is never final here, so its age does not matter.
 	results, err := l.cfg.Client.LookupAgain(ctx, ders, func(*verify.Epoch) error { return nil })
-	records, owners := make([]*certificateRecord, len(batch)), []ledger.OrgID{}
+	records := make([]*certificateRecord, len(batch))
+	owners := []ledger.OrgID{}
 	for i, r := range results {
 		if f := r.Found; f != nil {
 			records[i], batch[i].result.err = foundRecord(f, ders[i])
@@ -382,7 +390,8 @@ func (l *Light) addDevices(ctx context.Context, k *knowledge, batch []*lookup, a
 		if r := newDeviceRecord(d, w.certificate); slices.Compare(r.extent(), w.device.extent()) > 0 {
 			w.device = r
 		}
-		if w.shown.Add(a.by); w.shown.Enough() {
+		w.shown.Add(a.by)
+		if w.shown.Enough() {
 			w.confirmed = a.size
 		}
 	}
@@ -459,10 +468,13 @@ func (r *recent) get(hash ledger.Hash) *watched {
 }
 
 func (r *recent) put(hash ledger.Hash, w *watched) {
-	if delete(r.old, hash); r.young == nil || r.weight >= r.limit {
+	delete(r.old, hash)
+	if r.young == nil || r.weight >= r.limit {
 		r.young, r.old, r.weight = map[ledger.Hash]*watched{}, r.young, 0
 	}
-	if r.young[hash], r.weight = w, r.weight+4; w.device != nil {
+	r.young[hash] = w
+	r.weight = r.weight + 4
+	if w.device != nil {
 		r.weight += len(w.device.Identities)
 	}
 }

@@ -106,7 +106,8 @@ func Open(cfg Config) (*Mirror, error) {
 	if m.issuers, err = newIssuers(cfg.CAs); err != nil {
 		return nil, err
 	}
-	switch m.db, err = openDatabase(cfg.Dir, cfg.Log); {
+	m.db, err = openDatabase(cfg.Dir, cfg.Log)
+	switch {
 	case durable.Unreadable(err):
 		return nil, fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err)
 	case err != nil:
@@ -141,7 +142,8 @@ func (m *Mirror) load() error {
 		parts = append(parts, "CAs of "+m.cfg.Owner.String())
 	}
 	slices.Sort(parts)
-	contents, kind := strings.Join(parts, "; "), postQuantum(m.cfg.Client)
+	contents := strings.Join(parts, "; ")
+	kind := postQuantum(m.cfg.Client)
 	var stored progress
 	switch found, err := load(m.db, []byte{keyProgress}, &stored); {
 	case err != nil:
@@ -324,7 +326,9 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 		return errClockReset
 	}
 	next := m.at
-	next.Origin, next.Size, next.Root = b.End.Origin, b.End.Size, b.End.Root
+	next.Origin = b.End.Origin
+	next.Size = b.End.Size
+	next.Root = b.End.Root
 	if b.Latest {
 		next.AsOf = max(next.AsOf, b.AsOf.Unix()) // A node that is behind must not turn the time back.
 	}
@@ -381,7 +385,8 @@ func (m *Mirror) misdated(b *follow.Batch) bool {
 func (m *Mirror) show() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.asOf, m.classical = m.at.asOf(), !m.at.PostQuantum
+	m.asOf = m.at.asOf()
+	m.classical = !m.at.PostQuantum
 	if old := m.state; old != nil && old.Size != m.at.Size {
 		m.state = newState(m.db.NewSnapshot(), &m.at, old)
 		old.release()

@@ -100,8 +100,12 @@ type certificateRecord struct {
 
 func newPublication(index uint64, effects *ledger.Effects) publication {
 	origin := *effects
-	origin.Runs, origin.Namespaces, origin.Device, origin.HolderID, origin.Time, origin.Serial = nil, nil,
-		nil, nil, 0, ""
+	origin.Runs = nil
+	origin.Namespaces = nil
+	origin.Device = nil
+	origin.HolderID = nil
+	origin.Time = 0
+	origin.Serial = ""
 	origin.PrivateNames = nil
 	return publication{index, ledger.Encode(origin)}
 }
@@ -128,7 +132,8 @@ func newCertificateRecord(
 		// The ledger ignores the instance id of a device, and the serial of a network function.
 		if effects.Device == nil ||
 			*effects.Device == ledger.Device(r.Owner, ledger.DeviceInstance, instance.String()) {
-			r.Serial, r.Instance = "", instance.String()
+			r.Serial = ""
+			r.Instance = instance.String()
 		}
 	}
 	if r.isIdentity() && effects.FirstStatus() == ledger.Revoked {

@@ -100,7 +100,8 @@ func newState(snapshot *pebble.Snapshot, at *progress, previous *State) *State {
 	s := &State{Size: at.Size, Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
 		organisations: at.Organisations, bulk: at.BulkRevocations, blockTime: at.BlockTime + at.SetBack,
 		MemberSet: at.MemberSet}
-	if s.cache = new(cache); previous != nil && previous.Size < s.Size && previous.LastChange == s.LastChange {
+	s.cache = new(cache)
+	if previous != nil && previous.Size < s.Size && previous.LastChange == s.LastChange {
 		s.cache = previous.cache
 	}
 	s.users.Store(1) // the mirror itself
@@ -185,10 +186,14 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 		c.CAKey = *r.CAKey
 	}
 	if r.Profile == ledger.OperatorProfile {
-		c.Operator, c.Profiles, c.Zone = owner, []string{OperatorProfile}, r.Zone
-		c.PrivateNames, c.ChallengeOnly = r.PrivateNames, r.ChallengeOnly
+		c.Operator = owner
+		c.Profiles = []string{OperatorProfile}
+		c.Zone = r.Zone
+		c.PrivateNames = r.PrivateNames
+		c.ChallengeOnly = r.ChallengeOnly
 	} else {
-		c.Vendor, c.Profiles = owner, []string{profileName(r.Profile)}
+		c.Vendor = owner
+		c.Profiles = []string{profileName(r.Profile)}
 	}
 	st, err := s.effectiveStatus(r.Publication)
 	if err == nil && r.Device != nil {
@@ -197,8 +202,10 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 	if err != nil {
 		return nil, err
 	}
-	if c.Status = st.Status; st.Status != ledger.Good && st.Since != 0 {
-		c.Since, c.Reason = st.Since.Time(), st.Reason
+	c.Status = st.Status
+	if st.Status != ledger.Good && st.Since != 0 {
+		c.Since = st.Since.Time()
+		c.Reason = st.Reason
 		c.Cause = st.Cause
 	}
 	if c.Serial == "" {
@@ -223,8 +230,10 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 // addDevice fills in the fields that come from the device's record. It returns the certificate's status, which for an
 // operator certificate is the worse of its own and its device's.
 func (s *State) addDevice(c *Certificate, d *deviceRecord, own entryStatus) (entryStatus, error) {
-	c.Vendor, c.Holder = s.organisations[d.Vendor], s.organisations[d.Holder]
-	if c.Foreign = d.Foreign != ""; c.Foreign {
+	c.Vendor = s.organisations[d.Vendor]
+	c.Holder = s.organisations[d.Holder]
+	c.Foreign = d.Foreign != ""
+	if c.Foreign {
 		c.Vendor += "/" + d.Foreign
 	}
 	if d.Activation != 0 {
@@ -241,7 +250,8 @@ func (s *State) addDevice(c *Certificate, d *deviceRecord, own entryStatus) (ent
 	if err != nil {
 		return own, err
 	}
-	if independent = independent && c.Activation != ledger.Revoked; !independent {
+	independent = independent && c.Activation != ledger.Revoked
+	if !independent {
 		identity, err := s.identity(d)
 		if err != nil {
 			return own, err

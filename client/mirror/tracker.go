@@ -79,7 +79,8 @@ func (t *Tracker) update(s *State, asOf time.Time) error {
 			if t.caKey != (ledger.Hash{}) && c.CAKey != t.caKey {
 				continue
 			}
-			if changed = true; c.Status == ledger.Good {
+			changed = true
+			if c.Status == ledger.Good {
 				delete(t.listed, c.Index)
 			} else if c.NotAfter.Add(crl.MaxLifetime).After(asOf) {
 				t.listed[c.Index] = crl.Entry{
@@ -104,6 +105,8 @@ func (t *Tracker) update(s *State, asOf time.Time) error {
 			}
 		}
 	}
-	t.state.Size, t.state.BlockTime, t.state.AsOf = s.Size, uint64(s.blockTime), asOf
+	t.state.Size = s.Size
+	t.state.BlockTime = uint64(s.blockTime)
+	t.state.AsOf = asOf
 	return nil
 }

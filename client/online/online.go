@@ -198,8 +198,8 @@ func (c *Client) verify(ctx context.Context, der []byte) (*response, error) {
 	}) {
 		if a.Err != nil {
 			code, _ := reason.CodeOf(a.Err)
-			unknown, failure = unknown || code == reason.UnknownCertificate,
-				cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
+			unknown = unknown || code == reason.UnknownCertificate
+			failure = cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
 		} else if r := a.Value; r.revoked || !c.nodes.Behind(r.asOf, c.cfg.Now()) {
 			best = r
 			break
@@ -283,7 +283,8 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 		err = status.Describes(pub)
 	}
 	// A revocation is permanent, so its proof needs no age check.
-	if out.revoked = err == nil && status.Status == ledger.Revoked; err != nil || out.revoked {
+	out.revoked = err == nil && status.Status == ledger.Revoked
+	if err != nil || out.revoked {
 		return out, err
 	}
 	if err := status.Fresh(c.cfg.Now(), c.cfg.MaxAge); err != nil {
@@ -322,7 +323,8 @@ func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]b
 		return nil, nil, err
 	}
 	var raw []byte
-	if err = errNotFound; q.Channel != "" {
+	err = errNotFound
+	if q.Channel != "" {
 		raw, err = post(ctx, client, node+"/ocsp/"+q.Channel, req.Raw)
 	}
 	if errors.Is(err, errNotFound) { // The responder may not know channels by name.

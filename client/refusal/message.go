@@ -38,7 +38,8 @@ func (x *Explainer) Message(ctx context.Context, der []byte, code reason.Code) s
 // namespaceMessage returns the message for a name or serial outside the line key's namespaces. It returns "" if the
 // detail shows another cause, or if the line key is not known.
 func (x *Explainer) namespaceMessage(ctx context.Context, detail string, code reason.Code) string {
-	if x.load(ctx); x.line == nil {
+	x.load(ctx)
+	if x.line == nil {
 		return ""
 	}
 	quoted, ok := strings.CutSuffix(detail, scope(x.line, code))
@@ -59,7 +60,8 @@ func (x *Explainer) namespaceMessage(ctx context.Context, detail string, code re
 // quotaMessage says whether the line key or its organisation has reached its daily or total quota. It returns "" if no
 // node reports their usage.
 func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
-	if x.load(ctx); x.line == nil {
+	x.load(ctx)
+	if x.line == nil {
 		return ""
 	}
 	line, org := x.line.Line, x.line.Organisation
@@ -67,12 +69,21 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 	if x.lineUsage == nil || x.orgUsage == nil {
 		return ""
 	}
-	lineLimit, lineUsed, orgLimit, orgUsed := line.QuotaTotal, x.lineUsage.Total, org.QuotaTotal, x.orgUsage.Total
-	period, flag, retry := "in total", "--quota-total", ""
+	lineLimit := line.QuotaTotal
+	lineUsed := x.lineUsage.Total
+	orgLimit := org.QuotaTotal
+	orgUsed := x.orgUsage.Total
+	period := "in total"
+	flag := "--quota-total"
+	retry := ""
 	if daily {
-		lineLimit, lineUsed, orgLimit, orgUsed = line.QuotaDay, x.lineUsage.Published, org.QuotaDay,
-			x.orgUsage.Published
-		period, flag, retry = "per day", "--quota-day", ", or retry after 00:00 UTC"
+		lineLimit = line.QuotaDay
+		lineUsed = x.lineUsage.Published
+		orgLimit = org.QuotaDay
+		orgUsed = x.orgUsage.Published
+		period = "per day"
+		flag = "--quota-day"
+		retry = ", or retry after 00:00 UTC"
 	}
 	if min(lineLimit, orgLimit) == 0 { // Another day changes nothing.
 		retry = ""

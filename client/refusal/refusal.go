@@ -116,7 +116,8 @@ func scope(v *client.EndorserRegistration, code reason.Code) string {
 	if code != reason.NameNotOwned && code != reason.SerialNotOwned && code != reason.HardwareTypeNotOwned {
 		return ""
 	}
-	who, names := "the line key", namespaces(v)
+	who := "the line key"
+	names := namespaces(v)
 	if v.CA {
 		who = "the CA"
 	}

@@ -275,7 +275,8 @@ func (j *replayer) why(ctx context.Context, der []byte, refused *wire.Refused) (
 		out.Unknown = "with today's registrations, the rules of that time accept the certificate"
 		return out, nil
 	}
-	out.Rule, out.Sentence = Describe(r), refusal.Text
+	out.Rule = Describe(r)
+	out.Sentence = refusal.Text
 	return out, nil
 }
 

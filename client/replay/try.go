@@ -161,7 +161,8 @@ func (t *trial) run(ctx context.Context) error {
 func (t *trial) collect(ctx context.Context, from uint64) (out []attempt, err error) {
 	var block []attempt // submissions in the current block
 	err = follow.Read(ctx, t.client, from, func(got *follow.Batch) error {
-		t.out.AsOf, t.out.Size = got.AsOf, got.End.Size
+		t.out.AsOf = got.AsOf
+		t.out.Size = got.End.Size
 		for _, e := range got.Events {
 			found, err := t.attempts(ctx, e)
 			if err != nil {
@@ -253,7 +254,8 @@ func (t *trial) refused(
 ) (attempt, error) {
 	a := attempt{code: code}
 	if p, ok := t.given[body]; ok {
-		if a.body = &p; p.CA != nil {
+		a.body = &p
+		if p.CA != nil {
 			by, err := t.findEndorser(ctx, signers, code)
 			a.by = endorser{ca: *p.CA, noPossession: by.line != ledger.Hash{}}
 			return a, err
@@ -287,8 +289,11 @@ func (t *trial) within(ctx context.Context, a attempt) (bool, error) {
 }
 
 func (t *trial) evaluateAll(ctx context.Context, all []attempt) error {
-	t.out.Profile, t.out.Submissions, t.out.Changes, t.out.NotValidated, t.out.Passed = t.Scope.Profile, len(all),
-		[]Change{}, map[string]int{}, map[string]int{}
+	t.out.Profile = t.Scope.Profile
+	t.out.Submissions = len(all)
+	t.out.Changes = []Change{}
+	t.out.NotValidated = map[string]int{}
+	t.out.Passed = map[string]int{}
 	if !t.Scope.Organisation.IsZero() {
 		t.out.Organisation = t.Scope.Organisation.String()
 	}
@@ -350,7 +355,9 @@ func (t *trial) evaluate(ctx context.Context, a attempt) error {
 		Certificate: hex.EncodeToString(sum[:]),
 	}
 	if !verdict.Code.OK() {
-		x.Would, x.Reason, x.Sentence = "refuse", verdict.Code.String(), verdict.Text
+		x.Would = "refuse"
+		x.Reason = verdict.Code.String()
+		x.Sentence = verdict.Text
 	}
 	t.out.Changes = append(t.out.Changes, x)
 	return nil

@@ -58,7 +58,8 @@ func (r Ref) String() string { return fmt.Sprintf("%s/%x", r.Sender, r.Commitmen
 // ParseRef is the inverse of Ref.String.
 func ParseRef(text string) (r Ref, _ error) {
 	sender, commitment, _ := strings.Cut(text, "/")
-	if r.Sender = sender; !ledger.ValidName(sender) || r.Commitment.UnmarshalText([]byte(commitment)) != nil {
+	r.Sender = sender
+	if !ledger.ValidName(sender) || r.Commitment.UnmarshalText([]byte(commitment)) != nil {
 		return Ref{}, fmt.Errorf("%q does not have the form SENDER/COMMITMENT", text)
 	}
 	return r, nil

@@ -179,7 +179,8 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 	}
 	return w.updateDevice(id, func(d *deviceRow) {
 		if rekey {
-			d.keySince, d.kind = w.at.size, cert.Key.Kind
+			d.keySince = w.at.size
+			d.kind = cert.Key.Kind
 		}
 		if rekey && effects.Batch != nil {
 			d.batch = string(batchOf(effects))
@@ -231,7 +232,8 @@ func (w *writer) sweep(effects *ledger.Effects) (done bool, err error) {
 	for _, bulkRevocation := range effects.BulkRevocations {
 		from = min(from, bulkRevocation.From)
 	}
-	if from = max(from, w.at.swept); from == w.at.size {
+	from = max(from, w.at.swept)
+	if from == w.at.size {
 		return true, nil
 	}
 	to := min(w.at.size, from+w.budget)
@@ -250,7 +252,8 @@ func (w *writer) sweep(effects *ledger.Effects) (done bool, err error) {
 			}
 		}
 	}
-	w.at.swept, w.budget = to, w.budget-(to-from)
+	w.at.swept = to
+	w.budget = w.budget - (to - from)
 	return to == w.at.size, nil
 }
 
@@ -289,7 +292,8 @@ func (w *writer) origin(id uint64) (*origin, error) {
 	if _, err := w.Row(`SELECT effects FROM origins WHERE id = ?`, []any{id}, &encoded); err != nil {
 		return nil, err
 	}
-	w.origins[id], w.originOf[string(encoded)] = o, o
+	w.origins[id] = o
+	w.originOf[string(encoded)] = o
 	return o, ledger.Decode(encoded, &o.effects)
 }
 

@@ -89,7 +89,9 @@ func (w *writer) join(k cohortKey, device uint64, count int64) (int64, error) {
 		}
 		w.cohorts[k] = c
 	}
-	c.devices, c.lowest, c.highest = c.devices+count, min(c.lowest, device), max(c.highest, device)
+	c.devices = c.devices + count
+	c.lowest = min(c.lowest, device)
+	c.highest = max(c.highest, device)
 	return c.id, nil
 }
 
@@ -175,7 +177,8 @@ func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 		return err
 	}
 	status, expires := StatusOf(certificates, d.status == Retired)
-	d.status, d.day = status, dayOf(expires)
+	d.status = status
+	d.day = dayOf(expires)
 	cohort, err := w.join(d.cohortKey, id, 1)
 	if err != nil {
 		return err

@@ -101,12 +101,15 @@ func (f Filter) selection(now time.Time) selection {
 	case Good:
 		s.from = max(s.from, now.Unix())
 	case Expired:
-		s.to, f.Status = min(s.to, now.Unix()), Good
+		s.to = min(s.to, now.Unix())
+		f.Status = Good
 	}
-	s.condition, s.args = "day > ? AND day < ?", []any{s.from - day, s.to}
+	s.condition = "day > ? AND day < ?"
+	s.args = []any{s.from - day, s.to}
 	equal := func(column string, value any, given bool) {
 		if given {
-			s.condition, s.args = s.condition+" AND "+column+" = ?", append(s.args, value)
+			s.condition = s.condition + " AND " + column + " = ?"
+			s.args = append(s.args, value)
 		}
 	}
 	equal("vendor", f.Vendor[:], !f.Vendor.IsZero())
@@ -115,8 +118,9 @@ func (f Filter) selection(now time.Time) selection {
 	equal("status", string(f.Status), f.Status != "")
 	equal("kind", int64(f.Key), f.Key != 0)
 	if f.Match != "" {
-		s.condition, s.args = s.condition+` AND instr(' ' || hex(batch) || ' ' || date(since, 'unixepoch') || ' ' ||
-			date(day, 'unixepoch'), ' ' || upper(?)) > 0`, append(s.args, f.Match)
+		s.condition = s.condition + ` AND instr(' ' || hex(batch) || ' ' || date(since, 'unixepoch') || ' ' ||
+			date(day, 'unixepoch'), ' ' || upper(?)) > 0`
+		s.args = append(s.args, f.Match)
 	}
 	return s
 }
@@ -270,7 +274,8 @@ func (x *Index) Search(
 func (sel selection) search(
 	s *store.Tx, prefix string, after uint64, limit, budget int,
 ) (ids []uint64, next uint64, err error) {
-	start, inCohorts := prefix, 0
+	start := prefix
+	inCohorts := 0
 	if after != 0 {
 		if found, err := s.Row(`SELECT max(serial, ?) FROM devices WHERE id = ?`, []any{prefix, below(after)},
 			&start); !found {
@@ -281,7 +286,8 @@ func (sel selection) search(
 		&inCohorts); err != nil {
 		return nil, 0, err
 	}
-	tables, args := `devices d INDEXED BY devices_by_serial CROSS JOIN cohorts c WHERE `, []any(nil)
+	tables := `devices d INDEXED BY devices_by_serial CROSS JOIN cohorts c WHERE `
+	args := []any(nil)
 	if inCohorts <= budget {
 		tables = `cohorts c CROSS JOIN devices d INDEXED BY devices_by_cohort WHERE ` + sel.condition + ` AND `
 		args = sel.args
@@ -300,7 +306,8 @@ func (sel selection) search(
 		if err := rows.Scan(&id, &selected); err != nil || budget == 0 || selected && len(ids) == limit {
 			return ids, last, err
 		}
-		if last = id; selected {
+		last = id
+		if selected {
 			ids = append(ids, id)
 		}
 	}

@@ -82,10 +82,12 @@ type Batch struct {
 // Batches returns up to limit batches, newest first. If before is not 0, it returns only batches with a lower Entry.
 // It uses only the filter's Vendor, Batch and Holder. A batch matches a holder that has one of its devices.
 func (x *Index) Batches(ctx context.Context, f Filter, before uint64, limit int) (batches []Batch, err error) {
-	condition, args := "length(batch) > 0", []any(nil)
+	condition := "length(batch) > 0"
+	args := []any(nil)
 	and := func(term string, value []byte, given bool) {
 		if given {
-			condition, args = condition+" AND "+term, append(args, value)
+			condition = condition + " AND " + term
+			args = append(args, value)
 		}
 	}
 	and("owner = ?", f.Vendor[:], !f.Vendor.IsZero())
@@ -106,10 +108,12 @@ func (x *Index) Batches(ctx context.Context, f Filter, before uint64, limit int)
 
 // countHolders fills in the Holders of batches from the cohorts' counters.
 func countHolders(s *store.Tx, batches []Batch) error {
-	entries, holders := []uint64{}, map[ledger.BatchID]map[ledger.OrgID]int64{}
+	entries := []uint64{}
+	holders := map[ledger.BatchID]map[ledger.OrgID]int64{}
 	for i, b := range batches {
 		batches[i].Holders = map[ledger.OrgID]int64{}
-		entries, holders[b.ID] = append(entries, b.Entry), batches[i].Holders
+		entries = append(entries, b.Entry)
+		holders[b.ID] = batches[i].Holders
 	}
 	type holding struct {
 		batch   ledger.BatchID

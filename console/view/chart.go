@@ -28,7 +28,8 @@ func NewChart(tone, summary string, columns []Column) *Chart {
 	for _, c := range columns {
 		most = max(most, c.Value)
 	}
-	top, slot := axisTop(most), 1/float64(len(columns))
+	top := axisTop(most)
+	slot := 1 / float64(len(columns))
 	chart := &Chart{Tone: tone, Summary: summary,
 		Grid: []mark{{percent(0), abbreviate(top)}, {percent(0.5), abbreviate(top / 2)}, {percent(1), "0"}}}
 	for i, c := range columns {

@@ -16,7 +16,8 @@ func (p *Page) Difference(x *describe.Description, before *describe.State) *Sect
 	s := p.Table("", "difference", "Field", "Before", "After")
 	s.Title, s.Empty = p.Summary(x).Text, p.T("This operation changes no field.")
 	compare := func(name, label, from, to string) {
-		old, updated := p.Detail(label, from), p.Detail(label, to)
+		old := p.Detail(label, from)
+		updated := p.Detail(label, to)
 		if from != to {
 			old.Class, updated.Class = old.Class+" removed", updated.Class+" added"
 		}
@@ -28,7 +29,8 @@ func (p *Page) Difference(x *describe.Description, before *describe.State) *Sect
 		compare(p.T(d.Label), d.Label, before.Settings[d.Label], d.Value)
 	}
 	if len(x.Keys) > 0 {
-		old, updated := p.keyIDs(before.Keys), p.keyIDs(x.Keys)
+		old := p.keyIDs(before.Keys)
+		updated := p.keyIDs(x.Keys)
 		for name := range old {
 			updated[name] += "" // A removed key gets a row too.
 		}

@@ -43,7 +43,8 @@ type Translator struct {
 // Translator returns the translator for the first supported language among some wishes, and otherwise for English.
 func (c Catalogue) Translator(wishes ...string) Translator {
 	for _, wish := range wishes {
-		switch wish = strings.TrimSpace(wish); {
+		wish = strings.TrimSpace(wish)
+		switch {
 		case strings.HasPrefix(wish, "zh"):
 			return Translator{Language: Chinese, catalogue: c}
 		case strings.HasPrefix(wish, "en"):

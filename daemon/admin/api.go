@@ -171,7 +171,8 @@ func Target(ctx context.Context, target string, details ...string) {
 	if !ok {
 		return
 	}
-	c.event.Target, c.event.Detail = target, strings.Join(details, " ")
+	c.event.Target = target
+	c.event.Detail = strings.Join(details, " ")
 	if c.event.Started {
 		if err := c.api.cfg.Record(ctx, c.event); err != nil {
 			c.cancel(err)
@@ -204,7 +205,8 @@ func Item(ctx context.Context, action, target, detail string, err error) {
 // list of texts that had some before, it gives those that were added and removed, as NAME+=[...] and NAME-=[...]. It
 // omits the values of the fields that private names.
 func Difference(before, after any, private ...string) string {
-	old, current := fieldsOf(before), fieldsOf(after)
+	old := fieldsOf(before)
+	current := fieldsOf(after)
 	all := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(current))
 	slices.Sort(all)
 	changed := slices.DeleteFunc(slices.Compact(all), func(name string) bool {

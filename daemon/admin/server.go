@@ -96,16 +96,19 @@ func Indeterminate(err error) bool {
 
 // recordResult records how a request ended, and returns the error for its caller.
 func (api *API) recordResult(ctx context.Context, route Route, c *call, err error) error {
-	e, results := c.event, c.items
+	e := c.event
+	results := c.items
 	if err == nil && e.Target == "" && c.named.Target != "" {
-		e.Target, e.Detail = c.named.Target, c.named.Detail
+		e.Target = c.named.Target
+		e.Detail = c.named.Detail
 	}
 	if err != nil || results == nil {
 		results = []Event{{Action: e.Action, Target: e.Target, Detail: e.Detail, Err: err,
 			Started: e.Started && Indeterminate(err)}}
 	}
 	for i := range results {
-		results[i].Admin, results[i].Revokes = e.Admin, route.Revokes && e.Started
+		results[i].Admin = e.Admin
+		results[i].Revokes = route.Revokes && e.Started
 	}
 	if lost := api.cfg.Record(context.WithoutCancel(ctx), results...); lost != nil {
 		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.

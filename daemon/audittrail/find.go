@@ -46,7 +46,9 @@ func (t *Trail) Find(ctx context.Context, text string, limit int) ([]Record, err
 		{Column: `action`, Prefix: text, Only: noRead()},
 		{Column: `result`, Prefix: text, Only: `result <> 'ok' AND result <> 'started'`},
 	} {
-		l.Key, l.Table, l.Then = `chain, sequence`, `audit_records`, `time DESC`
+		l.Key = `chain, sequence`
+		l.Table = `audit_records`
+		l.Then = `time DESC`
 		sources = append(sources, `SELECT * FROM (`+l.Query(len(args)+1, candidates)+`) found`)
 		args = slices.Concat(args, l.Args())
 	}

@@ -199,7 +199,8 @@ func (k *Keeper) round(ctx context.Context, accept bool) (err error) {
 			select {
 			case <-ctx.Done():
 			case <-time.After(200 * time.Millisecond):
-				more, err = true, nil
+				more = true
+				err = nil
 			}
 		} else {
 			accept = false
@@ -208,7 +209,8 @@ func (k *Keeper) round(ctx context.Context, accept bool) (err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if code, _ := reason.CodeOf(err); code != reason.RestoreNotPending {
-		k.failing, k.settled = err != nil, true
+		k.failing = err != nil
+		k.settled = true
 	}
 	return err
 }
@@ -272,7 +274,8 @@ func (k *Keeper) call(ctx context.Context, arguments map[string]any) error {
 	switch code, _ := reason.CodeOf(err); {
 	case code == reason.UnknownContract, code == reason.CallNotAllowed, code == reason.ContractPaused,
 		code > reason.ContractRefused && code <= reason.ContractRefused+255 && code != notNewest:
-		k.refused, k.refusal = now, err
+		k.refused = now
+		k.refusal = err
 	}
 	return err
 }

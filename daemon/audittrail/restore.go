@@ -105,7 +105,8 @@ func (k *Keeper) update(change func(*view)) view {
 func (k *Keeper) inspect(ctx context.Context) (s state, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
 	defer cancel()
-	own, intact := k.trail.newest(), false
+	own := k.trail.newest()
+	intact := false
 	err := k.reads.QueryRowContext(ctx, `SELECT anchor, accepted, lost_from, lost_to, total, newest,
 		EXISTS (SELECT 1 FROM audit_chains WHERE id = $1 AND (size > $2 OR size = $2 AND hash = $3)) FROM audit_state,
 		(SELECT CAST(COALESCE(SUM(size), 0) AS BIGINT) AS total, COALESCE(MAX(time), 0) AS newest
@@ -178,7 +179,8 @@ func (k *Keeper) compare(ctx context.Context) (Anchor, state, error) {
 		if a.Accepted > v.latest.Accepted {
 			v.lostTo = 0
 		}
-		if v.lostTo = max(v.lostTo, lostTo); a.Number >= v.latest.Number {
+		v.lostTo = max(v.lostTo, lostTo)
+		if a.Number >= v.latest.Number {
 			v.latest = a
 		}
 		v.compared = true
@@ -190,7 +192,8 @@ func (k *Keeper) compare(ctx context.Context) (Anchor, state, error) {
 // missing returns the time of an anchor's newest record if the database lacks anything up to that anchor, or else 0.
 // An instance stores each anchor before it makes the next, so only the newest one can be unknown to the database.
 func (k *Keeper) missing(ctx context.Context, a Anchor, s state) (int64, error) {
-	base, newest := a.Previous, int64(0)
+	base := a.Previous
+	newest := int64(0)
 	if a.RestoredTo != nil {
 		base = *a.RestoredTo
 	}
@@ -202,7 +205,8 @@ func (k *Keeper) missing(ctx context.Context, a Anchor, s state) (int64, error) 
 		if err != nil {
 			return 0, err
 		}
-		complete, newest = complete && size >= h.Size, max(newest, h.Time)
+		complete = complete && size >= h.Size
+		newest = max(newest, h.Time)
 	}
 	switch {
 	case complete:
@@ -251,7 +255,8 @@ func (k *Keeper) Accept(ctx context.Context) (Period, error) {
 func (k *Keeper) await(ctx context.Context, condition func(*view) bool) {
 	for ctx.Err() == nil {
 		k.mu.Lock()
-		met, changed := condition(&k.view), k.changed
+		met := condition(&k.view)
+		changed := k.changed
 		k.mu.Unlock()
 		if met {
 			return
@@ -279,7 +284,8 @@ func (k *Keeper) While(ctx context.Context, work func(context.Context)) {
 		}()
 		work(running)
 		finished := running.Err() == nil
-		if stop(); finished {
+		stop()
+		if finished {
 			return
 		}
 	}

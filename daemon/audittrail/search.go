@@ -46,14 +46,17 @@ func (t *Trail) Search(ctx context.Context, f Filter, cursor string, limit int) 
 	if err != nil {
 		return nil, err
 	}
-	where, first, last := f.fields(), f.Since.UnixMilli(), int64(math.MaxInt64)
+	where := f.fields()
+	first := f.Since.UnixMilli()
+	last := int64(math.MaxInt64)
 	if !f.Until.IsZero() {
 		last = f.Until.UnixMilli() - 1
 	}
 	// The cursor narrows the period, so that the database has only one range to look up.
 	order := `time, chain, sequence`
 	if f.NewestFirst {
-		if order = `time DESC, chain DESC, sequence DESC`; cursor != "" {
+		order = `time DESC, chain DESC, sequence DESC`
+		if cursor != "" {
 			last = min(last, at)
 			where.And(`time <> ? OR (chain, sequence) < (?, ?)`, at, chain, sequence)
 		}

@@ -156,7 +156,8 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	head := records[len(records)-1]
 	move, args := t.begin, []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli(), t.mac(head.head())}
 	if old.Sequence > 0 {
-		move, args = t.extend, append(args, old.Hash[:])
+		move = t.extend
+		args = append(args, old.Hash[:])
 	}
 	moved, err := store.Changed(tx.StmtContext(ctx, move).ExecContext(ctx, args...))
 	if err != nil {

@@ -112,7 +112,8 @@ func (l Archived) History(ctx context.Context) iter.Seq2[Anchor, error] {
 	return func(yield func(Anchor, error) bool) {
 		var oldest Anchor
 		for a, err := range l.Ledger.History(ctx) {
-			if oldest = a; !yield(a, err) || err != nil {
+			oldest = a
+			if !yield(a, err) || err != nil {
 				return
 			}
 		}

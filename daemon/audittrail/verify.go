@@ -22,10 +22,13 @@ const (
 
 // ReadExport parses an export, which has one JSON value on each line: a Header, and then the records.
 func ReadExport(r io.Reader) (h Header, records iter.Seq2[Record, error], _ error) {
-	lines, n := bufio.NewScanner(r), 0
+	lines := bufio.NewScanner(r)
+	n := 0
 	next := func(v any) (more bool, err error) {
 		n++
-		if more, err = lines.Scan(), lines.Err(); more {
+		more = lines.Scan()
+		err = lines.Err()
+		if more {
 			err = input.StrictJSON(lines.Bytes(), v)
 		}
 		if err != nil {
@@ -144,7 +147,8 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 			h.Organisation, h.Trail)
 	}
 	now := min(h.Time.Unix(), latest.AsOf.Unix())
-	chains, first := map[string]*chainCheck{}, true
+	chains := map[string]*chainCheck{}
+	first := true
 	var open []*Gap // the gaps that include the anchor at hand
 	for a, err := range l.History(ctx) {
 		if err == nil && first && a.Number < latest.Number {
@@ -162,7 +166,8 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 			}
 			return a.Number <= g.after
 		})
-		due, expired := a.Number <= h.Anchor || at.Add(maxClockSkew).Before(h.Time), a.KeepUntil < now
+		due := a.Number <= h.Anchor || at.Add(maxClockSkew).Before(h.Time)
+		expired := a.KeepUntil < now
 		if !due {
 			report.Later++
 		} else if report.AnchoredAt.IsZero() {
@@ -193,7 +198,8 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 		}
 		if a.RestoredTo != nil && !allExpired {
 			gap := &Gap{Period: Period{To: at}, after: *a.RestoredTo}
-			open, report.Gaps = append(open, gap), append(report.Gaps, gap)
+			open = append(open, gap)
+			report.Gaps = append(report.Gaps, gap)
 		}
 	}
 	return chains, nil
@@ -202,7 +208,8 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 // expect adds a promise that is older than those added so far. A later, shorter promise does not cut it short.
 func (c *chainCheck) expect(p promise, expired bool) {
 	c.promises[p.Size] = append(c.promises[p.Size], p)
-	c.from, c.anchored = p.From, max(c.anchored, p.Size)
+	c.from = p.From
+	c.anchored = max(c.anchored, p.Size)
 	if expired {
 		c.purgeable = max(c.purgeable, p.Size)
 	} else {
@@ -233,7 +240,8 @@ func (c *chainCheck) add(r Record, report *Report) {
 	case r.Sequence-1 > c.purgeable && (c.promises != nil || previous > 0):
 		report.problem(r.Chain, "records %d to %d were removed", max(previous, c.purgeable)+1, r.Sequence-1)
 	default: // Retention has purged the link to the earlier records.
-		report.Unanchored, c.tail = report.Unanchored+c.tail, 0
+		report.Unanchored = report.Unanchored + c.tail
+		c.tail = 0
 	}
 	if r.sum() != r.Hash {
 		report.problem(r.Chain, "record %d was edited", r.Sequence)
@@ -243,9 +251,11 @@ func (c *chainCheck) add(r Record, report *Report) {
 		report.problem(r.Chain,
 			"later anchors leave out the records from %d on; they are forged, or the chain was changed", r.Sequence)
 	}
-	c.last, c.tail = r, c.tail+1
+	c.last = r
+	c.tail = c.tail + 1
 	for _, p := range c.promises[r.Sequence] {
-		if c.tail = 0; p.Hash != r.Hash {
+		c.tail = 0
+		if p.Hash != r.Hash {
 			report.problem(r.Chain, "the records up to %d are not those that the ledger has anchored", r.Sequence)
 		}
 	}

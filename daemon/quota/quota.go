@@ -66,7 +66,8 @@ func OfCAs(
 	}
 	for _, ca := range cas {
 		if key := keys[ca.Key]; ca.LogIndex >= reset {
-			if all++; !ca.Retired() && ca.NotAfter >= now.Unix() &&
+			all++
+			if !ca.Retired() && ca.NotAfter >= now.Unix() &&
 				(key == nil || !key.Countersigned(org)) {
 				inUse++
 			}
@@ -80,7 +81,8 @@ func OfCAs(
 
 // usage reads a usage record. The ledger resets the daily counts only at the first use on another day.
 func usage(get record.Getter, id []byte, now time.Time) (u record.Usage, err error) {
-	if _, err = get.Into(record.KindUsage, id, &u); u.Day != ledger.MillisOf(now).Day() {
+	_, err = get.Into(record.KindUsage, id, &u)
+	if u.Day != ledger.MillisOf(now).Day() {
 		u = record.Usage{Total: u.Total}
 	}
 	return u, err

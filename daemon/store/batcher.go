@@ -104,6 +104,7 @@ func (b *Batcher[In, Out]) take() []*job[In, Out] {
 	defer b.mu.Unlock()
 	n := min(len(b.waiting), MaxBatch)
 	batch := slices.Clone(b.waiting[:n])
-	b.waiting, b.working = slices.Delete(b.waiting, 0, n), n > 0
+	b.waiting = slices.Delete(b.waiting, 0, n)
+	b.working = n > 0
 	return batch
 }

@@ -61,11 +61,14 @@ func Term(text string) string {
 // A search must pass its text through Term.
 func Terms(names ...string) (terms []string) {
 	for _, name := range names {
-		words, inWord := 0, false
+		words := 0
+		inWord := false
 		for i, r := range name {
-			han, letter := unicode.Is(unicode.Han, r), unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit)
+			han := unicode.Is(unicode.Han, r)
+			letter := unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit)
 			if words < maxWords && (i == 0 || han || letter && !inWord) {
-				terms, words = append(terms, Term(name[i:])), words+1
+				terms = append(terms, Term(name[i:]))
+				words = words + 1
 			}
 			inWord = letter && !han
 		}

@@ -56,7 +56,8 @@ func (s *Statements) detach(ctx context.Context) context.Context {
 func (s *Statements) Transact(ctx context.Context, f func(*Tx) error) error {
 	var used map[string]*sql.Stmt
 	err := Transact(ctx, s.db, func(tx *Tx) error {
-		tx.shared, used = s, tx.prepared
+		tx.shared = s
+		used = tx.prepared
 		return f(tx)
 	})
 	if err != nil {

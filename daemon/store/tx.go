@@ -71,7 +71,8 @@ func (t *Tx) Err() error { return t.err }
 func (t *Tx) Fail(err error) { t.err = cmp.Or(t.err, err) }
 
 func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
-	if stmt = t.prepared[query]; stmt != nil {
+	stmt = t.prepared[query]
+	if stmt != nil {
 		return stmt, nil
 	}
 	if t.shared != nil {

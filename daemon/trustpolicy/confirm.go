@@ -45,7 +45,8 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 		if len(by) > 0 && fingerprint != stated {
 			return fingerprint, nil, fmt.Errorf("%s and %s gave different fingerprints; find out why before you continue", by[0], member)
 		}
-		fingerprint, by = stated, append(by, member)
+		fingerprint = stated
+		by = append(by, member)
 	}
 	if len(by) == 0 {
 		return fingerprint, nil, errTooFewConfirm

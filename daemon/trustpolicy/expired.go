@@ -95,11 +95,14 @@ func (k *Keeper) repair(ctx context.Context) error {
 	var whom, confirmations string
 	switch {
 	case countMembers(p, reports) > 1:
-		whom, confirmations = "ask two members", confirmation+confirmation
+		whom = "ask two members"
+		confirmations = confirmation + confirmation
 	case len(p.Witnesses) > 1:
-		whom, confirmations = "check with the former members that only one is left, ask it", confirmation
+		whom = "check with the former members that only one is left, ask it"
+		confirmations = confirmation
 	default:
-		whom, confirmations = "ask the only member", confirmation
+		whom = "ask the only member"
+		confirmations = confirmation
 	}
 	if len(reports) == 0 {
 		whom = "no node answers yet; if the members are unchanged, " + whom

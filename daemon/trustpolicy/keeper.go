@@ -238,7 +238,8 @@ func (k *Keeper) readFile() error {
 	if next.policy == k.current.policy {
 		k.cfg.Log.Warn("ignoring the changed trust policy file, because the policy in use is newer", "file", k.cfg.File,
 			"in_use", k.cfg.Copy)
-		k.current, k.unsaved = next, true
+		k.current = next
+		k.unsaved = true
 		return nil
 	}
 	if err := k.use(next, "using the new trust policy file"); err != nil {
@@ -250,7 +251,8 @@ func (k *Keeper) readFile() error {
 
 // ask renews the policy from the nodes, if that is due.
 func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
-	old, now := k.current.policy, k.now()
+	old := k.current.policy
+	now := k.now()
 	if k.Expired() {
 		return k.renewExpired(ctx)
 	}
@@ -296,7 +298,8 @@ func (k *Keeper) use(next sourced, message string) error {
 	if err := k.client.SetPolicy(usable(p, k.cfg.File, k.now())); err != nil {
 		return err
 	}
-	k.current, k.unsaved = next, true
+	k.current = next
+	k.unsaved = true
 	k.cfg.Log.Info(message, "origin", p.Origin, "fingerprint", fmt.Sprintf("%x", p.Fingerprint()),
 		"expires", expiryOf(p))
 	return nil
@@ -319,15 +322,19 @@ func (k *Keeper) save() error {
 
 // report logs the failures that need an admin. It repeats a warning once an hour.
 func (k *Keeper) report(fileErr, askErr error) {
-	p, now := k.current.policy, k.now()
-	level, message := slog.LevelWarn, ""
+	p := k.current.policy
+	now := k.now()
+	level := slog.LevelWarn
+	message := ""
 	switch {
 	case k.Expired():
-		level, message = slog.LevelError, "the trust policy has expired"
+		level = slog.LevelError
+		message = "the trust policy has expired"
 	case askErr != nil && p.ExpiredAt(now.Add(daemon.Notice).Unix()):
 		message = "the trust policy expires soon and cannot be renewed"
 	case fileErr != nil:
-		message, askErr = "cannot read or write a trust policy file", nil
+		message = "cannot read or write a trust policy file"
+		askErr = nil
 	default:
 		return
 	}
@@ -336,7 +343,8 @@ func (k *Keeper) report(fileErr, askErr error) {
 		warning = repair.Error() // The command changes when a node starts to answer.
 	}
 	if warning != k.warning || now.Sub(k.warnedAt).Abs() >= warnInterval {
-		k.warning, k.warnedAt = warning, now
+		k.warning = warning
+		k.warnedAt = now
 		k.cfg.Log.Log(context.Background(), level, message, "expires", k.current.expiry(), "error",
 			errors.Join(askErr, fileErr))
 	}

@@ -57,7 +57,8 @@ func (k *Keeper) CheckNodes(ctx context.Context) {
 	k.mu.Lock()
 	known := k.announced
 	k.mu.Unlock()
-	if k.client.Nodes().Check(ctx); k.client.Nodes().Changed(ctx, known) {
+	k.client.Nodes().Check(ctx)
+	if k.client.Nodes().Changed(ctx, known) {
 		k.mu.Lock()
 		k.asked = time.Time{}
 		k.mu.Unlock()
@@ -87,7 +88,8 @@ func (k *Keeper) learnNodes(ctx context.Context, set *ledger.MemberSet) {
 // setNodes gives announcements to the client, and has the next renewal save them.
 func (k *Keeper) setNodes(list []ledger.Announcement) {
 	if !bytes.Equal(ledger.EncodeAnnouncements(list), ledger.EncodeAnnouncements(k.announced)) {
-		k.announced, k.unsaved = list, true
+		k.announced = list
+		k.unsaved = true
 		k.client.Nodes().SetAnnounced(list)
 	}
 }

@@ -141,7 +141,8 @@ func (s *Server) verifyBinding(ctx context.Context, r *request, a *account, m *m
 	}
 	if key != nil {
 		if payload, err = m.verify(key, r.url); err == nil {
-			a.credential, a.binding = credential, m.header.KeyID
+			a.credential = credential
+			a.binding = m.header.KeyID
 			return payload, nil
 		}
 	}
@@ -235,7 +236,8 @@ func (s *Server) updateAccount(ctx context.Context, w http.ResponseWriter, r *re
 		a.contact = in.Contact
 	}
 	if in.Status == statusDeactivated {
-		a.status, a.contact = statusDeactivated, nil
+		a.status = statusDeactivated
+		a.contact = nil
 	}
 	updated, err := s.db.updateAccount(ctx, a, true)
 	if err != nil {

@@ -128,7 +128,8 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.DB.IsSQLite() { // No other instance needs to know the used nonces, so they are not worth a commit each.
 		key = newNonceKey()
 	}
-	s.nonces.current, s.nonces.previous = key, key
+	s.nonces.current = key
+	s.nonces.previous = key
 	s.route()
 	return s, nil
 }

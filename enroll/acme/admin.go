@@ -62,7 +62,8 @@ func (s *Server) DeactivateAccount(ctx context.Context, id string) error {
 	if a == nil {
 		return reason.New(reason.ACMEAccountUnknown, "there is no account %.64q", id)
 	}
-	a.status, a.contact = statusDeactivated, nil
+	a.status = statusDeactivated
+	a.contact = nil
 	_, err = s.db.updateAccount(ctx, a, false)
 	return err
 }

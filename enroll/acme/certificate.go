@@ -200,9 +200,11 @@ func (s *Server) renewalInfo(w http.ResponseWriter, r *http.Request) error {
 	}
 	cert := issued.Certificate
 	sixth := cert.NotAfter.Sub(cert.NotBefore) / 6
-	start, end := cert.NotAfter.Add(-2*sixth), cert.NotAfter.Add(-sixth)
+	start := cert.NotAfter.Add(-2 * sixth)
+	end := cert.NotAfter.Add(-sixth)
 	if issued.Revoked {
-		start, end = s.now().Add(-2*time.Hour), s.now().Add(-time.Hour)
+		start = s.now().Add(-2 * time.Hour)
+		end = s.now().Add(-time.Hour)
 	}
 	w.Header().Set("Retry-After", strconv.Itoa(int(min(max(sixth/2, time.Minute), 6*time.Hour).Seconds())))
 	return writeJSON(w, http.StatusOK, map[string]any{"suggestedWindow": map[string]string{

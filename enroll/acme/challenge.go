@@ -70,7 +70,9 @@ func (r *request) challengeObject(o *order, index int, kind string) challengeObj
 		c.TkAuthType = "atc"
 	}
 	if kind == a.Attempted {
-		c.Status, c.Validated, c.Error = statusValid, a.Validated, a.Error
+		c.Status = statusValid
+		c.Validated = a.Validated
+		c.Error = a.Error
 		if a.Error != nil {
 			c.Status = statusInvalid
 		}
@@ -194,7 +196,8 @@ func (s *Server) attempt(ctx context.Context, r *request, o *order, index int, k
 		}
 		a.Attempted = kind
 		if failure != nil {
-			a.Status, a.Error = statusInvalid, failure
+			a.Status = statusInvalid
+			a.Error = failure
 		} else {
 			a.Status, a.Validated = statusValid, s.now().UTC().Truncate(time.Second)
 			o.NFTypes = append(o.NFTypes, nfTypes...)

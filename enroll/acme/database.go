@@ -110,7 +110,8 @@ func (d *database) insertAccount(
 		if a.isDevice() {
 			return
 		}
-		if refusal = a.useCredential(t, credentials); refusal != nil {
+		refusal = a.useCredential(t, credentials)
+		if refusal != nil {
 			t.Change(`DELETE FROM acme_accounts WHERE id = $1`, a.id)
 		} else if a.isStranger() {
 			evictStranger(t, "acme_accounts", maxStrangerAccounts)

@@ -98,7 +98,8 @@ func (s *Server) admit(ctx context.Context, r *request, a *account, binding *jso
 	case r.at.name == enroll.DeviceDirectory:
 		a.deviceName, err = s.deviceName(ctx, r)
 	case own != nil && own.Open:
-		if a.credential, a.stranger = own.ID, s.origin(r.http); own.Status != enroll.CredentialActive {
+		a.credential, a.stranger = own.ID, s.origin(r.http)
+		if own.Status != enroll.CredentialActive {
 			return refuse(reason.CredentialRefused, "this directory takes no new accounts, because credential %s is %s",
 				own.ID, own.Status)
 		}

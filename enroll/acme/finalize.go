@@ -164,9 +164,12 @@ func (s *Server) record(ctx context.Context, o *order, issued *enroll.Issued, ou
 			o.Status, o.Serial, o.NotAfter, o.Error = statusValid, cert.SerialNumber.Text(16), cert.NotAfter, nil
 		case o.Status == statusValid:
 		case errors.Is(outcome, enroll.ErrPending):
-			o.Status, o.Finalized, o.Error = statusProcessing, s.now(), nil
+			o.Status = statusProcessing
+			o.Finalized = s.now()
+			o.Error = nil
 		default:
-			o.Status, o.Error = statusInvalid, toProblem(outcome)
+			o.Status = statusInvalid
+			o.Error = toProblem(outcome)
 		}
 		return nil
 	})

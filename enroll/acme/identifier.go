@@ -120,7 +120,8 @@ func checkCSRNames(csr *x509.CertificateRequest, names enroll.Names) error {
 		got = append(got, name)
 	}
 	slices.Sort(got)
-	if got = slices.Compact(got); !slices.Equal(got, slices.Sorted(slices.Values(names.DNS))) {
+	got = slices.Compact(got)
+	if !slices.Equal(got, slices.Sorted(slices.Values(names.DNS))) {
 		return refuse(reason.ACMENamesDiffer, "the CSR has the DNS names %q, but the order has %q", got, names.DNS)
 	}
 	return nil

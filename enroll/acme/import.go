@@ -64,7 +64,8 @@ func (a ImportedAccount) insert(t *store.Tx) (isNew bool, err error) {
 		return false, err
 	}
 	if revoked || a.Status != statusValid {
-		a.Status, a.Contact = statusDeactivated, nil
+		a.Status = statusDeactivated
+		a.Contact = nil
 		t.Change(`UPDATE acme_accounts SET status = $2, contact = 'null' WHERE id = $1 AND imported = 1`,
 			a.ID, a.Status)
 	}
@@ -161,7 +162,8 @@ func ReadImported(ctx context.Context, db *store.DB) (*ImportedState, error) {
 	}
 	state := &ImportedState{map[string]crypto.PublicKey{}, map[string]bool{}}
 	for _, a := range accounts {
-		if state.AccountKeys[a.id] = nil; a.status == statusValid {
+		state.AccountKeys[a.id] = nil
+		if a.status == statusValid {
 			if state.AccountKeys[a.id], err = x509.ParsePKIXPublicKey(a.key); err != nil {
 				return nil, fmt.Errorf("reading the key of account %s: %w", a.id, err)
 			}

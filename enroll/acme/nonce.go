@@ -70,7 +70,8 @@ func (k *nonceKeys) use(n nonce) bool {
 		return false
 	}
 	n.key.used[id] = struct{}{}
-	if k.uses++; k.uses == usesPerNonceKey {
+	k.uses++
+	if k.uses == usesPerNonceKey {
 		k.current, k.previous, k.uses = newNonceKey(), k.current, 0
 	}
 	return true

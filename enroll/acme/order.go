@@ -94,7 +94,8 @@ func (o *order) followAuthorizations() {
 		case statusPending:
 			o.Status = statusPending
 		default:
-			o.Status, o.Error = statusInvalid, a.Error
+			o.Status = statusInvalid
+			o.Error = a.Error
 			return
 		}
 	}
@@ -171,7 +172,8 @@ func (o *order) challenge(grant *enroll.Grant) error {
 		if a := &o.Authorizations[i]; slices.Contains(grant.Unproven, a.Identifier.Value) {
 			token := make([]byte, 32)
 			rand.Read(token)
-			a.Status, a.Token = statusPending, encode(token)
+			a.Status = statusPending
+			a.Token = encode(token)
 			if len(a.challengeTypes(o.Challenges)) == 0 {
 				return refuse(reason.NameNotAllowed, "the credential allows only %s, which cannot prove %s",
 					strings.Join(o.Challenges, " and "), a.Identifier.Value)

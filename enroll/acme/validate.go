@@ -161,7 +161,8 @@ func (c *validationClient) checkRedirect(next *http.Request, via []*http.Request
 	if port := next.URL.Port(); port != "" && port != "80" && port != "443" {
 		return fmt.Errorf("a redirect leads to port %s", port)
 	}
-	if next.Close = true; len(via) > 10 {
+	next.Close = true
+	if len(via) > 10 {
 		return errors.New("there are more than 10 redirects")
 	}
 	return nil

@@ -60,13 +60,15 @@ func (s *slice) check(now time.Time) ([]checked, error) {
 	if !ok {
 		return nil, reason.New(reason.BadBatchFile, "unknown profile %d", s.Profile)
 	}
-	parse, signed := profile.Parse, (*profile.Certificate).CheckSelfSignature
+	parse := profile.Parse
+	signed := (*profile.Certificate).CheckSelfSignature
 	if s.CA != nil {
 		issuer, err := profile.ParseAuthority(s.CA)
 		if err != nil {
 			return nil, fmt.Errorf("the CA's certificate: %w", err)
 		}
-		parse, signed = profile.ParseIssued, func(c *profile.Certificate) error {
+		parse = profile.ParseIssued
+		signed = func(c *profile.Certificate) error {
 			if !c.IssuedBy(issuer.Key) {
 				return reason.New(reason.IssuerSignature, "")
 			}
@@ -83,7 +85,8 @@ func (s *slice) check(now time.Time) ([]checked, error) {
 		if err == nil {
 			err = signed(cert)
 		}
-		if out[i].Serial = it.Serial; err != nil {
+		out[i].Serial = it.Serial
+		if err != nil {
 			out[i].Result = failure(it.Serial, err)
 		}
 	}
@@ -92,7 +95,8 @@ func (s *slice) check(now time.Time) ([]checked, error) {
 
 // markDuplicate refuses an item because the earlier item with the given number has its serial.
 func (r *Result) markDuplicate(earlier uint32) {
-	r.Code, r.Detail = reason.DuplicateSerial, fmt.Sprintf("item %d has the same serial", earlier)
+	r.Code = reason.DuplicateSerial
+	r.Detail = fmt.Sprintf("item %d has the same serial", earlier)
 }
 
 // duplicates finds serials and keys that occur again.
@@ -106,7 +110,8 @@ func newDuplicates() *duplicates { return &duplicates{serials: newIndex(), keys:
 // add counts the next item, whose certificate may be nil. It returns the numbers of the first items with the same
 // serial and the same key. Items are numbered from 1, and 0 means none.
 func (d *duplicates) add(cert *profile.Certificate) (bySerial, byKey uint32) {
-	if d.items++; cert == nil {
+	d.items++
+	if cert == nil {
 		return 0, 0
 	}
 	if serial := serialOf(cert); serial != "" {
@@ -127,7 +132,8 @@ func newIndex() index {
 
 // add returns the number under which a value was first added. If the value is new, it stores n and returns 0.
 func (x index) add(value []byte, n uint32) uint32 {
-	a, b := maphash.Bytes(x.seeds[0], value), maphash.Bytes(x.seeds[1], value)
+	a := maphash.Bytes(x.seeds[0], value)
+	b := maphash.Bytes(x.seeds[1], value)
 	key := [3]uint32{uint32(a), uint32(a >> 32), uint32(b)}
 	first := x.first[key]
 	if first == 0 {

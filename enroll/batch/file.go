@@ -56,7 +56,8 @@ func (s *slice) caID() *ledger.Hash {
 
 // digests returns the digests of the slice's operations, which the manifest signs.
 func (s *slice) digests() []ledger.Hash {
-	out, ca := make([]ledger.Hash, len(s.Items)), s.caID()
+	out := make([]ledger.Hash, len(s.Items))
+	ca := s.caID()
 	for i, it := range s.Items {
 		out[i] = ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
 			Profile:     s.Profile,
@@ -117,7 +118,8 @@ func (f *File) index() (int64, error) {
 	if err != nil {
 		return offset, err
 	}
-	all, digest := sha256.New(), ledger.Sum(frame)
+	all := sha256.New()
+	digest := ledger.Sum(frame)
 	for {
 		all.Write(digest[:])
 		offset += int64(len(frame))
@@ -138,7 +140,8 @@ func (f *File) index() (int64, error) {
 			return offset, nil
 		}
 		digest = ledger.Sum(frame)
-		f.extents, f.count = append(f.extents, extent{offset, digest, f.count, len(s.Items)}), f.count+len(s.Items)
+		f.extents = append(f.extents, extent{offset, digest, f.count, len(s.Items)})
+		f.count = f.count + len(s.Items)
 	}
 }
 
@@ -189,7 +192,8 @@ func (f *File) Transactions(ctx context.Context, c *client.Client, held Sink) (t
 		if err != nil {
 			return nil, err
 		}
-		m, bodies := f.manifest(s), [][]byte{nil}
+		m := f.manifest(s)
+		bodies := [][]byte{nil}
 		refusals := f.heldBack(s, repeated[p.first:])
 		for i, it := range s.Items {
 			if result, refused := refusals[i]; refused {

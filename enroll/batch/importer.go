@@ -67,7 +67,8 @@ func NewImporter(w *Writer, cfg ImporterConfig, sink Sink) (*Importer, error) {
 			if err != nil {
 				return nil, err
 			}
-			if im.isNew(it.DER); im.issuer == nil {
+			im.isNew(it.DER)
+			if im.issuer == nil {
 				continue
 			}
 			if cert, err := profile.Read(it.DER); err == nil {
@@ -239,7 +240,8 @@ func (im *Importer) addBlock(name string, block []byte) error {
 // splitBlocks is like a bufio.SplitFunc. A token starts at a BEGIN line and stops after its END line or before the next
 // BEGIN line. An END line without a BEGIN line is a token too, so that it is reported.
 func splitBlocks(data []byte, atEOF bool, pemBegin, pemEnd string) (advance int, token []byte, err error) {
-	begin, end := bytes.Index(data, []byte(pemBegin)), bytes.Index(data, []byte(pemEnd))
+	begin := bytes.Index(data, []byte(pemBegin))
+	end := bytes.Index(data, []byte(pemEnd))
 	if end >= 0 && (begin < 0 || end < begin) {
 		return end + len(pemEnd), []byte(pemEnd), nil
 	}
@@ -263,12 +265,14 @@ func (im *Importer) add(name string, der []byte) error {
 		im.Repeated++
 		return nil
 	}
-	it, issuer := Item{Serial: name, DER: der}, []byte(nil)
+	it := Item{Serial: name, DER: der}
+	issuer := []byte(nil)
 	if cert, err := profile.Read(der); err == nil {
 		if serial := serialOf(cert); serial != "" {
 			it.Serial = serial
 		}
-		if issuer = im.issuerOf(cert); cert.Issued() && issuer == nil {
+		issuer = im.issuerOf(cert)
+		if cert.Issued() && issuer == nil {
 			return im.sink(failure(it.Serial, fmt.Errorf("the CA %s issued it; name that CA's certificate with --ca",
 				profile.FormatName(cert.Issuer))))
 		}

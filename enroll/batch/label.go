@@ -28,7 +28,8 @@ func ReadLabel(r io.ReaderAt) (Label, error) {
 
 // readHeader returns a File without slices, and the offset of the first slice.
 func readHeader(r io.ReaderAt) (f *File, offset int64, _ error) {
-	f, magic := new(File), make([]byte, len(fileMagic))
+	f = new(File)
+	magic := make([]byte, len(fileMagic))
 	if _, err := r.ReadAt(magic, 0); err != nil || string(magic) != fileMagic {
 		return nil, 0, reason.New(reason.BadBatchFile, "not a batch file")
 	}
@@ -50,7 +51,8 @@ func Measure(r io.ReaderAt) (size Size, _ error) {
 	}
 	const usual = 32 // bytes, within which the items of a slice begin unless it has a CA's certificate
 	for buffer := make([]byte, frameHead+usual+ledger.MaxCertificate); ; {
-		items, ok := 0, false
+		items := 0
+		ok := false
 		for _, start := range [][]byte{buffer[:frameHead+usual], buffer} {
 			if n, _ := r.ReadAt(start, offset); n > frameHead {
 				if items, ok = itemsIn(start[frameHead:n]); ok {
@@ -93,7 +95,8 @@ func itemsIn(start []byte) (items int, ok bool) {
 	for rest := start[1:]; ; { // The first byte is the head of the map.
 		var key int
 		var err error
-		switch rest, err = cbor.UnmarshalFirst(rest, &key); {
+		rest, err = cbor.UnmarshalFirst(rest, &key)
+		switch {
 		case err != nil || len(rest) == 0:
 			return 0, false
 		case key > itemsKey:

@@ -86,7 +86,9 @@ func (cfg *MakeConfig) device(row Row) (d made, err error) {
 		return d, row.Err
 	}
 	c := cfg.Template
-	c.Serial, c.DNSNames, c.Rand = row.Serial, row.DNS, rand.Reader
+	c.Serial = row.Serial
+	c.DNSNames = row.DNS
+	c.Rand = rand.Reader
 	// Verifying each new signature would be slow. "quorate batch check" and the members verify it later.
 	c.SkipVerify = true
 	if c.Profile.Instance {

@@ -31,7 +31,8 @@ func Select(rows *Rows) (Selection, error) {
 		if row.Err != nil {
 			return nil, fmt.Errorf("%s: %w", row.Serial, row.Err)
 		}
-		if only[row.Serial] = false; len(only) > maxSelection {
+		only[row.Serial] = false
+		if len(only) > maxSelection {
 			return nil, fmt.Errorf("the list has more than %d serials; divide it", maxSelection)
 		}
 	}
@@ -54,7 +55,8 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 	if only == nil {
 		return slices.Repeat([]bool{true}, f.count), nil
 	}
-	picked, named := make([]bool, f.count), map[string]string{}
+	picked := make([]bool, f.count)
+	named := map[string]string{}
 	for _, p := range f.extents {
 		var ca record.CA
 		s, err := f.slice(p)
@@ -65,7 +67,8 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 			return nil, err
 		}
 		for i, it := range s.Items {
-			if picked[p.first+i] = only.take(it.Serial); s.CA == nil {
+			picked[p.first+i] = only.take(it.Serial)
+			if s.CA == nil {
 				continue
 			}
 			cert, err := profile.Read(it.DER)
@@ -83,7 +86,8 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 				}
 				named[it.Serial] = device
 			}
-			byKey, bySerial := only.take(key), only.take(device)
+			byKey := only.take(key)
+			bySerial := only.take(device)
 			picked[p.first+i] = picked[p.first+i] || byKey || bySerial
 		}
 	}
@@ -174,7 +178,9 @@ func (f *File) Drop(
 				gone = append(gone, it)
 			}
 		}
-		if s.Items, w.count = kept, w.count+len(kept); dropped == nil {
+		s.Items = kept
+		w.count = w.count + len(kept)
+		if dropped == nil {
 			err = w.frame(s) // unchanged, so that the receipts file still knows it
 		} else {
 			err = w.flush(&openSlice{slice: *s})

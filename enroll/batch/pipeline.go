@@ -61,7 +61,8 @@ func chunks[T any](seq iter.Seq[T], n int) iter.Seq[[]T] {
 	return func(yield func([]T) bool) {
 		var chunk []T
 		for v := range seq {
-			if chunk = append(chunk, v); len(chunk) == n {
+			chunk = append(chunk, v)
+			if len(chunk) == n {
 				if !yield(chunk) {
 					return
 				}

@@ -48,7 +48,8 @@ func (s Shortfall) String() string {
 type demand struct{ all, selfIssued uint64 }
 
 func (d *demand) add(byCA bool) {
-	if d.all++; !byCA {
+	d.all++
+	if !byCA {
 		d.selfIssued++
 	}
 }

@@ -224,7 +224,8 @@ func (b *recalled) sharesKey() bool {
 
 // revocations returns the operations that stop a board.
 func (r *Recall) revocations(b *recalled) (bodies [][]byte) {
-	s, compromise := &b.state, r.reason == ledger.KeyCompromise
+	s := &b.state
+	compromise := r.reason == ledger.KeyCompromise
 	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: s.Current, Reason: r.reason}
 	switch {
 	case s.Reworked, b.sharesKey():

@@ -114,7 +114,8 @@ func (j *journal) resume(want []byte) error {
 		case err != nil:
 			return err
 		}
-		j.offsets[r.Slice], offset = offset, offset+int64(len(frame))
+		j.offsets[r.Slice] = offset
+		offset = offset + int64(len(frame))
 	}
 }
 

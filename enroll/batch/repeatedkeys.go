@@ -32,8 +32,11 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 		key          uint64
 		serial, item uint32
 	}
-	repeated, seed, passes := make([]bool, f.count), maphash.MakeSeed(), uint64(f.count/perPass+1)
-	uses, passOf := make([]use, 0, min(f.count, perPass)), make([]uint32, f.count)
+	repeated := make([]bool, f.count)
+	seed := maphash.MakeSeed()
+	passes := uint64(f.count/perPass + 1)
+	uses := make([]use, 0, min(f.count, perPass))
+	passOf := make([]uint32, f.count)
 	var cas sync.Map // from a CA's certificate to its *record.CA, which is nil if no configured node has answered
 	var unanswered atomic.Pointer[error]
 	var mislabelled atomic.Bool
@@ -68,11 +71,13 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 				if err != nil {
 					continue
 				}
-				key, label := maphash.Bytes(seed, cert.SPKI), cmp.Or(serialOf(cert), it.Serial)
+				key := maphash.Bytes(seed, cert.SPKI)
+				label := cmp.Or(serialOf(cert), it.Serial)
 				if label != it.Serial {
 					mislabelled.Store(true)
 				}
-				if passOf[p.first+i] = uint32(key % passes); passOf[p.first+i] == pass {
+				passOf[p.first+i] = uint32(key % passes)
+				if passOf[p.first+i] == pass {
 					var serial string
 					if ca == nil {
 						serial = string(cert.TBSHash[:])
@@ -136,7 +141,8 @@ func adviseRevocation(ctx context.Context, c *client.Client, owner ledger.OrgID,
 		switch r.Code {
 		case reason.DuplicateKey, reason.KeyOfAnotherDevice, reason.KeyOfAnotherOwner, reason.KeyPublishedBefore:
 			key := keyOf(items[i].DER)
-			ids, refused = append(ids, key, ledger.UnprovenID(owner, key)), append(refused, &results[i], &results[i])
+			ids = append(ids, key, ledger.UnprovenID(owner, key))
+			refused = append(refused, &results[i], &results[i])
 		}
 	}
 	devices, err := lookUp(ctx, c, ids)

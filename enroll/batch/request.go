@@ -57,7 +57,8 @@ func ParseRequest(data []byte) (*Request, error) {
 	}
 	// crypto/x509 refuses subjects that OpenSSL accepts, so it reads a copy that has none.
 	subject := &profile.Certificate{Subject: outer.Info.Subject.FullBytes}
-	outer.Info.Raw, outer.Info.Subject = nil, asn1.RawValue{FullBytes: []byte{0x30, 0}}
+	outer.Info.Raw = nil
+	outer.Info.Subject = asn1.RawValue{FullBytes: []byte{0x30, 0}}
 	outer.Info.Attributes = asn1.RawValue{
 		Class:      asn1.ClassContextSpecific,
 		IsCompound: true,
@@ -143,7 +144,8 @@ func (is *Issuer) CA() *x509.Certificate { return is.parent }
 // A line's clock is often wrong, and a device keeps its certificate for as long as it is in service. The validity
 // therefore begins with that of the CA, and has no end (IEEE 802.1AR) unless the profile needs one.
 func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error) {
-	p, keyID := is.cfg.Profile, ledger.Sum(r.SPKI)
+	p := is.cfg.Profile
+	keyID := ledger.Sum(r.SPKI)
 	switch {
 	case serial == "":
 		return nil, reason.New(reason.DeviceSerialMissing, "the request has neither a serialNumber nor a commonName")

@@ -51,16 +51,19 @@ func (s *slice) replaced(ctx context.Context, c *client.Client, owner ledger.Org
 	if err != nil {
 		return nil, err
 	}
-	ids, names := make([]ledger.Hash, len(s.Items)), make([]string, len(s.Items))
+	ids := make([]ledger.Hash, len(s.Items))
+	names := make([]string, len(s.Items))
 	for i, it := range s.Items {
 		cert, err := profile.Read(it.DER)
 		if err != nil {
 			continue
 		}
 		if instance, ok := cert.Instance(); ok && s.Profile == uint64(profile.NF) {
-			ids[i], names[i] = ledger.Device(owner, ledger.DeviceInstance, instance.String()), instance.String()
+			ids[i] = ledger.Device(owner, ledger.DeviceInstance, instance.String())
+			names[i] = instance.String()
 		} else if serial, err := ca.Identifier.Serial(cert, ca.Key); err == nil {
-			ids[i], names[i] = ledger.Device(owner, ledger.DeviceSerial, serial), serial
+			ids[i] = ledger.Device(owner, ledger.DeviceSerial, serial)
+			names[i] = serial
 		}
 	}
 	devices, err := lookUp(ctx, c, ids)
@@ -114,7 +117,8 @@ func (f *File) Review(ctx context.Context, c *client.Client, sink Sink) (*Review
 		}
 		results := make([]Result, len(devices))
 		for i, d := range devices {
-			if results[i] = r.add(s.Items[i].Serial, d, s.CA != nil); u.repeated[p.first+i] {
+			results[i] = r.add(s.Items[i].Serial, d, s.CA != nil)
+			if u.repeated[p.first+i] {
 				results[i] = repeatedKey(s.Items[i])
 			}
 		}
@@ -161,16 +165,19 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 		res.Detail += "; revives the revoked device"
 	}
 	if d.Holder != d.Owner {
-		r.Sold, res.Detail = r.Sold+1, res.Detail+"; organisation "+d.Holder.String()+" holds the device"
+		r.Sold = r.Sold + 1
+		res.Detail = res.Detail + "; organisation " + d.Holder.String() + " holds the device"
 		if byCA {
 			res.Code = reason.ReworkUnproven
 		}
 	}
 	if d.Activation == ledger.Good || d.Activation == ledger.Suspended {
-		r.Activated, res.Detail = r.Activated+1, res.Detail+"; its activation ends"
+		r.Activated = r.Activated + 1
+		res.Detail = res.Detail + "; its activation ends"
 	}
 	if d.Independent {
-		res.Code, res.Detail = reason.ActivationIndependent, "organisation "+d.Holder.String()+" activated it"
+		res.Code = reason.ActivationIndependent
+		res.Detail = "organisation " + d.Holder.String() + " activated it"
 	}
 	if res.Code == reason.Accepted && d.Serial != serial { // A refused row keeps the name that Drop needs.
 		res.Serial, res.Detail = d.Serial, fmt.Sprintf("%s; the batch calls it %q", res.Detail, serial)

@@ -42,12 +42,14 @@ func ReadCSV(r io.Reader) (*Rows, error) {
 	if !lines.Scan() {
 		return nil, errors.Join(errors.New("the CSV file has no header row"), lines.Err())
 	}
-	first, separator := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff")), ','
+	first := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff"))
+	separator := ','
 	if !bytes.ContainsRune(first, ',') && bytes.ContainsRune(first, ';') {
 		separator = ';'
 	}
 	columns, _ := splitCSV(strings.ToLower(string(first)), separator)
-	serial, dns := slices.Index(columns, "serial"), slices.Index(columns, "dns")
+	serial := slices.Index(columns, "serial")
+	dns := slices.Index(columns, "dns")
 	if serial < 0 {
 		return nil, fmt.Errorf(`the first row of the CSV file must name a column "serial", but it is %.80q`, first)
 	}
@@ -66,7 +68,8 @@ func ReadCSV(r io.Reader) (*Rows, error) {
 			case serial >= len(fields) || fields[serial] == "":
 				row.Err = errors.New("no serial")
 			default:
-				if row.Serial = spreadsheet.Unescape(fields[serial]); dns >= 0 && dns < len(fields) {
+				row.Serial = spreadsheet.Unescape(fields[serial])
+				if dns >= 0 && dns < len(fields) {
 					row.DNS = strings.Fields(strings.ToLower(fields[dns]))
 				}
 			}
@@ -83,7 +86,8 @@ func ReadCSV(r io.Reader) (*Rows, error) {
 func splitCSV(line string, separator rune) (fields []string, err error) {
 	if strings.Contains(line, `"`) {
 		r := csv.NewReader(strings.NewReader(line))
-		r.Comma, r.TrimLeadingSpace = separator, true
+		r.Comma = separator
+		r.TrimLeadingSpace = true
 		if fields, err = r.Read(); err != nil {
 			return nil, csv.ErrQuote
 		}

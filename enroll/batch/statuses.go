@@ -85,7 +85,8 @@ func (f *File) Revivals(ctx context.Context, c *client.Client) (map[string][]str
 	if err != nil {
 		return nil, err
 	}
-	serials, seen := map[string][]string{}, map[ledger.Hash]bool{}
+	serials := map[string][]string{}
+	seen := map[ledger.Hash]bool{}
 	for _, p := range f.extents {
 		part, err := f.slice(p)
 		if err != nil {

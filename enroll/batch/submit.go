@@ -144,10 +144,12 @@ func (u *upload) submitSlice(ctx context.Context, p extent, j *journal) (*submit
 	if err != nil {
 		return nil, err
 	}
-	if done.changed = !slices.Equal(done.Results, earlier); !done.changed {
+	done.changed = !slices.Equal(done.Results, earlier)
+	if !done.changed {
 		return done, nil
 	}
-	receipts, trust := make([]Receipt, len(outcomes)), u.Client.Trust()
+	receipts := make([]Receipt, len(outcomes))
+	trust := u.Client.Trust()
 	for i, o := range outcomes {
 		if o.Found != nil {
 			receipts[i] = Receipt{Certificate: o.DER, Proof: trust.Portable(o.Found.Receipt)}
@@ -191,7 +193,8 @@ func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall
 		return nil, err
 	}
 	var needed demand
-	seen, left := newDuplicates(), slices.Clone(q)
+	seen := newDuplicates()
+	left := slices.Clone(q)
 	err = pipeline(ctx, inFlight, slices.Values(f.extents), u.trySlice, func(items []checked) error {
 		for _, it := range items {
 			// The ledger accepts a second certificate if it has both the serial and the key of the first.
@@ -231,7 +234,8 @@ func (u *upload) trySlice(ctx context.Context, p extent) ([]checked, error) {
 	}
 	out := make([]checked, len(all))
 	for i, o := range outcomes {
-		if out[i].Result = all[i]; o.Code == reason.Accepted || overQuota(o.Code) {
+		out[i].Result = all[i]
+		if o.Code == reason.Accepted || overQuota(o.Code) {
 			if out[i].cert, err = profile.Read(o.DER); err != nil {
 				out[i].Result = failure(o.Name, err)
 			} else if serial, err := ca.Identifier.Serial(out[i].cert, ca.Key); err == nil {
@@ -264,16 +268,18 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 	}
 	var items, rekeys []client.Item
 	var positions []int // of the rekeys in items
-	held, refusals := 0, u.f.heldBack(part, u.repeated[p.first:])
+	held := 0
+	refusals := u.f.heldBack(part, u.repeated[p.first:])
 	for i, it := range part.Items {
 		_, refused := refusals[i]
-		if items = append(items, client.Item{Name: it.Serial, DER: it.DER}); refused || bodies[i] != nil {
+		items = append(items, client.Item{Name: it.Serial, DER: it.DER})
+		if refused || bodies[i] != nil {
 			publisher.Manifest.Hold(1 + i)
 			held++
 		}
 		if !refused && bodies[i] != nil {
-			rekeys, positions = append(rekeys, client.Item{Name: it.Serial, DER: it.DER, Body: bodies[i]}),
-				append(positions, i)
+			rekeys = append(rekeys, client.Item{Name: it.Serial, DER: it.DER, Body: bodies[i]})
+			positions = append(positions, i)
 		}
 	}
 	outcomes := make([]client.Outcome, len(items))
@@ -289,7 +295,8 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 			return nil, nil, err
 		}
 		for _, o := range some {
-			outcomes[positions[0]], positions = o, positions[1:]
+			outcomes[positions[0]] = o
+			positions = positions[1:]
 		}
 	}
 	out, err := results(ctx, u.f, publisher, outcomes)
@@ -297,7 +304,8 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 		return nil, nil, err
 	}
 	for i, result := range refusals {
-		outcomes[i], out[i] = client.Outcome{Code: result.Code}, result
+		outcomes[i] = client.Outcome{Code: result.Code}
+		out[i] = result
 	}
 	return outcomes, out, adviseRevocation(ctx, u.Client, u.owner, part.Items, out)
 }
@@ -306,7 +314,8 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 func results(ctx context.Context, f *File, p *client.Publisher, outcomes []client.Outcome) ([]Result, error) {
 	asLine := *p
 	asLine.Signer = lineKey{id: f.LineKey()}
-	explainer, id := refusal.NewExplainer(&asLine), f.ID()
+	explainer := refusal.NewExplainer(&asLine)
+	id := f.ID()
 	out := make([]Result, len(outcomes))
 	for i, o := range outcomes {
 		if o.Err != nil {
@@ -314,7 +323,8 @@ func results(ctx context.Context, f *File, p *client.Publisher, outcomes []clien
 		}
 		out[i] = Result{Serial: o.Name, Code: o.Code, Detail: explainer.Detail(ctx, o.DER, o.Code)}
 		if o.Found != nil {
-			out[i].LogIndex, out[i].Device = o.Found.LogIndex, o.Found.Effects.Serial
+			out[i].LogIndex = o.Found.LogIndex
+			out[i].Device = o.Found.Effects.Serial
 			if batch := o.Found.Effects.Batch; batch != nil && *batch == id {
 				out[i].Code = reason.Accepted
 			}

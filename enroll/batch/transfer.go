@@ -94,7 +94,8 @@ func (cfg *TransferConfig) transfer(d *client.Device) (x change) {
 	case d.Status != ledger.Good:
 		x.Code = reason.SuspendedCert
 	case d.Holder != cfg.From:
-		x.Code, x.Detail = reason.NotTheHolder, "organisation "+d.Holder.String()+" holds it"
+		x.Code = reason.NotTheHolder
+		x.Detail = "organisation " + d.Holder.String() + " holds it"
 	default:
 		x.body = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{
 			Target:   d.Key,

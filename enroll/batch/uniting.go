@@ -45,7 +45,8 @@ func Resolve(ctx context.Context, c *client.Client, owner ledger.OrgID, id ledge
 		}
 		newID := (&ledger.Manifest{LineKey: b.LineKey, Nonce: nonce}).Batch()
 		if b.Owner == owner && b.LogIndex < first && slices.Equal(rec.Key, newID[:]) {
-			found, first = newID, b.LogIndex
+			found = newID
+			first = b.LogIndex
 		}
 	}
 	return found, nil

@@ -65,7 +65,8 @@ func NewWriter(out io.Writer, cfg WriterConfig) (*Writer, error) {
 		if old.LineKey() != cfg.LineKey.KeyID() || old.Organisation() != cfg.Organisation {
 			return nil, fmt.Errorf("the batch belongs to %q and its line key %x", old.Organisation(), old.LineKey())
 		}
-		w.header, w.count = old.header, old.count
+		w.header = old.header
+		w.count = old.count
 	}
 	if _, err := io.WriteString(out, fileMagic); err != nil {
 		return nil, err
@@ -110,7 +111,8 @@ func (w *Writer) add(it Item, kind slice) error {
 		return s.Profile == kind.Profile && s.Attested == kind.Attested && bytes.Equal(s.CA, kind.CA)
 	})
 	if i < 0 {
-		i, w.open = len(w.open), append(w.open, &openSlice{slice: kind})
+		i = len(w.open)
+		w.open = append(w.open, &openSlice{slice: kind})
 	}
 	s, size, weight := w.open[i], len(it.DER)+itemOverhead, profile.CertificateWeight(it.DER)
 	if len(s.Items) == maxSliceItems || s.size+size > maxSliceBytes || s.weight+weight > maxSliceWeight {
@@ -118,7 +120,9 @@ func (w *Writer) add(it Item, kind slice) error {
 			return err
 		}
 	}
-	s.Items, s.size, s.weight = append(s.Items, it), s.size+size, s.weight+weight
+	s.Items = append(s.Items, it)
+	s.size = s.size + size
+	s.weight = s.weight + weight
 	w.count++
 	return nil
 }
@@ -145,9 +149,12 @@ func (w *Writer) flush(s *openSlice) error {
 	if err := m.Sign(w.line, s.digests()); err != nil {
 		return fmt.Errorf("signing the batch: %w", err)
 	}
-	s.Alg, s.Signature = m.Alg, m.Signature
+	s.Alg = m.Alg
+	s.Signature = m.Signature
 	err := w.frame(s.slice)
-	s.Items, s.size, s.weight = s.Items[:0], 0, 0
+	s.Items = s.Items[:0]
+	s.size = 0
+	s.weight = 0
 	return err
 }
 

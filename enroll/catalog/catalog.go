@@ -305,13 +305,16 @@ func sample(p *authority.Program) authority.Request {
 	req := authority.Request{Template: p.Kind, Program: p, Inventory: map[string]string{}}
 	switch p.Kind {
 	case authority.NF, authority.SEPP:
-		req.NFInstanceID, req.NFTypes = "00000000-0000-4000-8000-000000000000", []string{"SEPP"}
+		req.NFInstanceID = "00000000-0000-4000-8000-000000000000"
+		req.NFTypes = []string{"SEPP"}
 		fallthrough
 	case authority.Server, authority.Gateway:
 		req.DNSNames = []string{"name." + unknown}
 		return req
 	}
-	req.Vendor, req.Serial, req.Profile = "vendor", "SERIAL-1", string(p.Kind)
+	req.Vendor = "vendor"
+	req.Serial = "SERIAL-1"
+	req.Profile = string(p.Kind)
 	for _, word := range regexp.MustCompile(`\w+`).FindAllString(p.Text, -1) {
 		req.Inventory[word] = unknown
 	}

@@ -55,10 +55,13 @@ type Importer interface {
 // Import adds rows to the inventory, or replaces those of the same devices. Either all of them take effect, or none. It
 // returns their number.
 func Import(ctx context.Context, to Importer, rows iter.Seq2[Row, error], opts ImportOptions) (count int, err error) {
-	part, size := Part{ImportOptions: opts}, 0
+	part := Part{ImportOptions: opts}
+	size := 0
 	send := func() (bool, error) {
 		progress, err := to.Advance(ctx, part)
-		part.Import, part.Rows, size = progress.Import, nil, 0
+		part.Import = progress.Import
+		part.Rows = nil
+		size = 0
 		return progress.Done, err
 	}
 	for row, err := range rows {
@@ -69,7 +72,9 @@ func Import(ctx context.Context, to Importer, rows iter.Seq2[Row, error], opts I
 		if err != nil {
 			return 0, err
 		}
-		part.Rows, size, count = append(part.Rows, row), size+rowSize, count+1
+		part.Rows = append(part.Rows, row)
+		size = size + rowSize
+		count = count + 1
 	}
 	for part.Finish = true; ; {
 		if done, err := send(); done || err != nil {
@@ -169,8 +174,10 @@ func (c *Catalog) namesOf(
 		if _, refused := reason.CodeOf(failure); failure != nil && !refused {
 			return nil, failure
 		}
-		if err = cmp.Or(err, failure); failure == nil {
-			names, suits = append(names, c.ClaimOf(row.request(p), d).names...), true
+		err = cmp.Or(err, failure)
+		if failure == nil {
+			names = append(names, c.ClaimOf(row.request(p), d).names...)
+			suits = true
 		}
 	}
 	if suits {
@@ -190,7 +197,8 @@ func (c *Catalog) candidates(ctx context.Context, template string) (programs []*
 	}
 	for _, name := range names {
 		p, failure := c.deviceProgram(ctx, name)
-		programs, err = append(programs, p), cmp.Or(err, failure)
+		programs = append(programs, p)
+		err = cmp.Or(err, failure)
 	}
 	return programs, err
 }
@@ -224,7 +232,8 @@ func (c *Catalog) finishPage(ctx context.Context, part Part) (done bool, err err
 			after = ""
 		}
 		last, err := pageEnd(t, part.Import, after)
-		if done = last == ""; err != nil || done {
+		done = last == ""
+		if err != nil || done {
 			return cmp.Or(err, commit(t, part, current+1))
 		}
 		t.Change(`UPDATE inventory_imports SET checked_at = $2, checked_to = $3 WHERE id = $1`,
@@ -312,7 +321,8 @@ func (c *Catalog) sweep(ctx context.Context, id, revision int64) error {
 		var last string
 		err := store.Transact(ctx, c.cfg.DB, func(t *store.Tx) (err error) {
 			t.Change(`UPDATE catalog_revision SET revision = revision`) // so that deletions cannot deadlock
-			switch last, err = pageEnd(t, id, after); {
+			last, err = pageEnd(t, id, after)
+			switch {
 			case err != nil:
 			case last == "":
 				t.Change(`UPDATE inventory_imports SET swept = 1 WHERE id = $1 AND revision = $2`, id, revision)
@@ -323,7 +333,8 @@ func (c *Catalog) sweep(ctx context.Context, id, revision int64) error {
 			}
 			return err
 		})
-		if after = last; err != nil || last == "" {
+		after = last
+		if err != nil || last == "" {
 			return err
 		}
 	}

@@ -123,7 +123,8 @@ func readHeader(records *csv.Reader, file string) ([]string, error) {
 	for i, name := range columns {
 		// Spreadsheets write a byte order mark.
 		name = strings.ToLower(strings.TrimSpace(strings.TrimPrefix(name, "\ufeff")))
-		if columns[i] = name; slices.Contains(columns[:i], name) {
+		columns[i] = name
+		if slices.Contains(columns[:i], name) {
 			return nil, invalidRow(file, 1, "there are two columns %q", name)
 		}
 		if err := checkAttributeName(name); err != nil && name != "vendor" && name != "serial" && name != "template" {
@@ -201,7 +202,8 @@ func (c *Catalog) UpdateRow(ctx context.Context, change RowChange) (Row, error) 
 	maps.Copy(attributes, change.Set)
 	maps.DeleteFunc(attributes, func(name, _ string) bool { return slices.Contains(change.Unset, name) })
 	row.Vendor, row.Serial, _ = strings.Cut(change.Device, "/")
-	row.Template, row.Attributes = *cmp.Or(change.Template, &row.Template), attributes
+	row.Template = *cmp.Or(change.Template, &row.Template)
+	row.Attributes = attributes
 	_, err = Import(ctx, c, func(yield func(Row, error) bool) { yield(row, nil) }, ImportOptions{File: change.Device})
 	return row, err
 }

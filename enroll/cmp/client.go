@@ -42,7 +42,8 @@ func (c *Client) Enroll(
 	}
 	h := newHeader(time.Now())
 	h.GeneralInfo = []typeAndValue{{oidImplicitConfirm, asn1.NullRawValue}}
-	bodyType, body := bodyIR, any([]certReqMsg{*request})
+	bodyType := bodyIR
+	body := any([]certReqMsg{*request})
 	for {
 		der, err := protect(h, bodyType, body, key, []*x509.Certificate{cert})
 		if err != nil {
@@ -65,7 +66,8 @@ func (c *Client) Enroll(
 		case <-time.After(wait):
 		}
 		h = h.next(m, time.Now())
-		bodyType, body = bodyPollReq, []pollRequest{{}}
+		bodyType = bodyPollReq
+		body = []pollRequest{{}}
 	}
 }
 
@@ -80,7 +82,8 @@ func newHeader(now time.Time) header {
 // next returns the header of the request that follows a response.
 func (h *header) next(response *message, now time.Time) header {
 	next := newHeader(now)
-	next.TransactionID, next.RecipNonce = h.TransactionID, response.header.SenderNonce
+	next.TransactionID = h.TransactionID
+	next.RecipNonce = response.header.SenderNonce
 	return next
 }
 

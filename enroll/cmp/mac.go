@@ -113,7 +113,8 @@ func (s macScheme) deriveKey(secret string) ([]byte, error) {
 	if s.keySize != 0 {
 		return pbkdf2.Key(s.kdf, secret, s.salt, s.iterations, s.keySize)
 	}
-	key, h := append([]byte(secret), s.salt...), s.kdf()
+	key := append([]byte(secret), s.salt...)
+	h := s.kdf()
 	for range s.iterations {
 		h.Reset()
 		h.Write(key)
@@ -138,7 +139,9 @@ func (k *macKey) sum(data []byte) []byte {
 
 // protect encodes a message with a MAC. The sender is a name in DER, and the certificates go into extraCerts.
 func (k *macKey) protect(h header, bodyType int, body any, sender []byte, certs []*x509.Certificate) ([]byte, error) {
-	h.Sender, h.SenderKID, h.ProtectionAlg = tagged(tagDirectoryName, sender), []byte(k.credential), k.algorithm
+	h.Sender = tagged(tagDirectoryName, sender)
+	h.SenderKID = []byte(k.credential)
+	h.ProtectionAlg = k.algorithm
 	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) {
 		sum := k.sum(data)
 		return asn1.BitString{Bytes: sum, BitLength: 8 * len(sum)}, nil

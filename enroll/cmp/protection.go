@@ -69,7 +69,8 @@ func protect(h header, bodyType int, body any, key crypto.Signer, certs []*x509.
 	if err != nil {
 		return nil, err
 	}
-	h.Sender, h.SenderKID = tagged(tagDirectoryName, certs[0].RawSubject), certs[0].SubjectKeyId
+	h.Sender = tagged(tagDirectoryName, certs[0].RawSubject)
+	h.SenderKID = certs[0].SubjectKeyId
 	h.ProtectionAlg = alg.identifier()
 	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) {
 		return alg.sign(key, data)

@@ -30,7 +30,8 @@ func (c *repeatCounter) admit(m *message) error {
 		c.current, c.former = map[[sha256.Size]byte]uint8{}, c.current
 	}
 	seen := max(c.current[id], c.former[id])
-	if c.current[id] = min(seen+1, maxRepeats); seen == maxRepeats {
+	c.current[id] = min(seen+1, maxRepeats)
+	if seen == maxRepeats {
 		return reason.New(reason.RequestReplayed, "the service has answered this message %d times", maxRepeats)
 	}
 	return nil

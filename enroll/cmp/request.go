@@ -154,7 +154,9 @@ func parseCSR(der []byte) (keyRequest, error) {
 	if err != nil {
 		return out, reason.New(reason.RequestMalformed, "the PKCS #10 request is not valid DER")
 	}
-	out.subject, out.extensions, out.key = csr.RawSubject, csr.Extensions, csr.PublicKey
+	out.subject = csr.RawSubject
+	out.extensions = csr.Extensions
+	out.key = csr.PublicKey
 	if _, err := parseKey(csr.RawSubjectPublicKeyInfo); err != nil {
 		return out, err
 	}

@@ -86,7 +86,8 @@ func NewHandler(cfg Config) (http.Handler, error) {
 		return nil, errors.New("cmp: the configuration needs an Issuer and a Signer")
 	}
 	cfg.setDefaults()
-	s, mux := &server{Config: cfg}, http.NewServeMux()
+	s := &server{Config: cfg}
+	mux := http.NewServeMux()
 	for _, base := range []string{Path, Path + "/p/{profile}"} {
 		for _, operation := range []string{"", "/{$}", "/initialization", "/certification", "/keyupdate", "/pkcs10",
 			"/revocation", "/getcacerts", "/getrootupdate", "/getcertreqtemplate", "/getcrls", "/nested"} {
@@ -296,7 +297,8 @@ func (s *server) encode(request *message, rep *reply, key crypto.Signer, chains 
 	if request != nil {
 		h.Version = min(max(request.header.Version, cmp2000), cmp2021)
 		h.Recipient = request.header.Sender
-		h.TransactionID, h.RecipNonce = request.header.TransactionID, request.header.SenderNonce
+		h.TransactionID = request.header.TransactionID
+		h.RecipNonce = request.header.SenderNonce
 	}
 	chain := signerCertificates(request, chains)
 	certs := extraCerts(slices.Concat(chain, rep.chain))
@@ -358,7 +360,8 @@ func (s *server) revoke(ctx context.Context, m *message, client *enroll.Client) 
 	if err != nil {
 		return err
 	}
-	serial, issuer := details.Template.Serial, details.Template.Issuer.Bytes
+	serial := details.Template.Serial
+	issuer := details.Template.Issuer.Bytes
 	if serial == nil || issuer == nil {
 		return reason.New(reason.RequestMalformed, "certDetails needs an issuer and a serialNumber")
 	}

@@ -72,7 +72,8 @@ func NewHandler(cfg Config) (http.Handler, error) {
 		cfg.Now = time.Now
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	s, mux := &server{cfg}, http.NewServeMux()
+	s := &server{cfg}
+	mux := http.NewServeMux()
 	for _, base := range []string{Path, Path + "/{label}"} {
 		mux.HandleFunc("GET "+base+"/cacerts", s.serveCACerts)
 		mux.HandleFunc("GET "+base+"/csrattrs", serveCSRAttrs)

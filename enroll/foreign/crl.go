@@ -62,11 +62,13 @@ func (r *Registry) crls(ctx context.Context, where string, args ...any) ([]CRL, 
 // setCRLs makes the URLs that a CA follows agree with its registration, and makes them due.
 func setCRLs(t *store.Tx, v *vendor) error {
 	var where store.Where
-	if where.And(`ca = ?`, v.Name); len(v.CRLs) == 0 {
+	where.And(`ca = ?`, v.Name)
+	if len(v.CRLs) == 0 {
 		where.And(`signer IS NULL`)
 	}
 	for _, url := range v.CRLs {
-		if where.And(`url <> ?`, url); url != NoCRL {
+		where.And(`url <> ?`, url)
+		if url != NoCRL {
 			t.Change(`INSERT INTO foreign_crls (ca, url) VALUES ($1, $2) ON CONFLICT DO NOTHING`, v.Name, url)
 		}
 	}
@@ -122,7 +124,8 @@ func (r *Registry) Refresh(ctx context.Context) error {
 // fetchDue fetches the due CRLs that meet a condition. It returns only failures of the database.
 func (r *Registry) fetchDue(ctx context.Context, where string, args ...any) error {
 	due, err := r.crls(ctx, `fetch_at <= $1 AND `+where, append([]any{r.cfg.Now().UnixMilli()}, args...)...)
-	errs, slots := make([]error, len(due)), make(chan struct{}, maxFetches)
+	errs := make([]error, len(due))
+	slots := make(chan struct{}, maxFetches)
 	var wg sync.WaitGroup
 	for i, c := range due {
 		slots <- struct{}{}
@@ -166,9 +169,11 @@ func (r *Registry) fetch(ctx context.Context, c CRL) error {
 			return err
 		}
 	}
-	next, stale := now.Add(fetchInterval), ""
+	next := now.Add(fetchInterval)
+	stale := ""
 	if end := list.NextUpdate; !end.IsZero() && end.Before(now) {
-		next, stale = now.Add(retryInterval), "the CRL is stale since "+end.Format(time.RFC3339)
+		next = now.Add(retryInterval)
+		stale = "the CRL is stale since " + end.Format(time.RFC3339)
 	} else if !end.IsZero() && end.Before(next) {
 		next = slices.MaxFunc([]time.Time{end, now.Add(time.Minute)}, time.Time.Compare)
 	}

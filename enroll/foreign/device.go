@@ -162,7 +162,8 @@ func checkDates(c *x509.Certificate, now time.Time) error {
 
 // identify returns the device of a verified chain.
 func (v *vendor) identify(operator ledger.OrgID, chain []*x509.Certificate) (*Device, error) {
-	cert, anchor := chain[0], chain[len(chain)-1]
+	cert := chain[0]
+	anchor := chain[len(chain)-1]
 	parsed, err := profile.ParseIssued(cert.Raw)
 	var serial string
 	if err == nil {
@@ -238,9 +239,11 @@ func (r *Registry) Checked(ctx context.Context, devices []Enrolled) error {
 	err := store.Transact(ctx, r.cfg.DB, func(t *store.Tx) error {
 		const unchanged = ` WHERE id = $1 AND check_at = $2 AND certificate = $3`
 		for _, e := range devices {
-			ended, next := 0, now.Add(CheckInterval)
+			ended := 0
+			next := now.Add(CheckInterval)
 			if e.Why != "" {
-				ended, next = 1, now.Add(firstCheck)
+				ended = 1
+				next = now.Add(firstCheck)
 			}
 			if e.Why == "" || !e.ended ||
 				!t.Change(`DELETE FROM foreign_devices`+unchanged+` AND ended = 1 AND NOT EXISTS

@@ -67,7 +67,8 @@ func ReadNote(r io.Reader, file string) (entries []string, err error) {
 	}
 	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data))
 	lines := csv.NewReader(strings.NewReader(text))
-	lines.Comment, lines.FieldsPerRecord = '#', -1
+	lines.Comment = '#'
+	lines.FieldsPerRecord = -1
 	if m := noteSeparator.FindStringSubmatch(text); m != nil {
 		lines.Comma = rune(m[1][0])
 	}

@@ -273,7 +273,8 @@ func (r *Registry) List(ctx context.Context, after string) (list []Status, err e
 		if v.Name <= after {
 			continue
 		}
-		s, now := Status{CA: v.CA}, r.cfg.Now()
+		s := Status{CA: v.CA}
+		now := r.cfg.Now()
 		for _, cert := range v.certificates {
 			end := cert.NotAfter
 			if s.Expires.Before(now) && end.After(s.Expires) || end.After(now) && end.Before(s.Expires) {

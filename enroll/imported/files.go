@@ -151,7 +151,8 @@ func (r *fileReader) readCertificates(path string, text io.Reader) error {
 	count := 0
 	for der, err := range ca.Stream(text) {
 		source := path
-		if count++; count > 1 {
+		count++
+		if count > 1 {
 			source = fmt.Sprintf("%s, block %d", path, count)
 		}
 		if err != nil {
@@ -169,7 +170,8 @@ func (r *fileReader) readCRLs(path string, text []byte) error {
 	text = bytes.TrimPrefix(text, []byte("\uFEFF"))
 	for range bytes.Count(text, []byte(pemBegin)) { // pem.Decode would skip a damaged block.
 		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil || block.Type != "X509 CRL" {
+		block, text = pem.Decode(text)
+		if block == nil || block.Type != "X509 CRL" {
 			return refuse(path, "it starts with a CRL, but has a PEM block that is damaged or is not a CRL")
 		}
 		if err := r.readCRL(path, block.Bytes); err != nil {

@@ -133,9 +133,11 @@ func sendItems(items iter.Seq2[Item, error], send func(Part) error) error {
 			if err := send(Part{Items: page}); err != nil {
 				return err
 			}
-			page, size = nil, 0
+			page = nil
+			size = 0
 		}
-		page, size = append(page, item), size+len(encoded)
+		page = append(page, item)
+		size = size + len(encoded)
 	}
 	return send(Part{Items: page})
 }
@@ -147,7 +149,8 @@ func refuse(source, format string, args ...any) error {
 
 // Advance takes one step of an import. After a refusal, the import is discarded.
 func (s *Store) Advance(ctx context.Context, part Part) (p Progress, err error) {
-	if p.Import = part.Import; p.Import == 0 {
+	p.Import = part.Import
+	if p.Import == 0 {
 		p.Import = 1 + rand.Int64N(1<<52) // JSON readers keep such a number exactly.
 		_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO imports (id, state, touched) VALUES ($1, 'open', $2)`,
 			p.Import, s.cfg.Now().UnixMilli())

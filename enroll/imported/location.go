@@ -85,7 +85,8 @@ func (s *Store) Locations(ctx context.Context) ([]Location, error) {
 func Choose(locations []Location, r *http.Request) (best Location, found bool) {
 	bestScore := -1
 	for _, l := range locations {
-		u, score := l.HTTP(), 0
+		u := l.HTTP()
+		score := 0
 		if u == nil || l.Kind == KindOCSP {
 			continue
 		}
@@ -96,7 +97,8 @@ func Choose(locations []Location, r *http.Request) (best Location, found bool) {
 			score++
 		}
 		if score > bestScore {
-			best, bestScore = l, score
+			best = l
+			bestScore = score
 		}
 	}
 	return best, bestScore >= 0

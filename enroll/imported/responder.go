@@ -132,8 +132,10 @@ func (r *Responder) renew(now time.Time) error {
 		}
 		handlers = append(handlers, handler)
 	}
-	r.only, r.mixed = handlers[0], handlers[1]
-	r.notBefore, r.notAfter = notBefore, notAfter
+	r.only = handlers[0]
+	r.mixed = handlers[1]
+	r.notBefore = notBefore
+	r.notAfter = notAfter
 	r.term = wallclock.Term{Start: now, Length: responderValidity / 2}
 	return nil
 }

@@ -58,18 +58,21 @@ func (r revocationRow) merge(later revocationRow) revocationRow {
 	if severity(later.reason) > severity(r.reason) {
 		r.reason = later.reason
 	}
-	r.since, r.notAfter = min(r.since, later.since), min(r.notAfter, later.notAfter)
+	r.since = min(r.since, later.since)
+	r.notAfter = min(r.notAfter, later.notAfter)
 	r.invalidSince = cmp.Or(r.invalidSince, later.invalidSince)
 	return r
 }
 
 // add stores a revocation, and reports whether that has changed anything. t must have the lock.
 func (r revocationRow) add(t *store.Tx, now time.Time) bool {
-	old, key := r, []any{r.issuer, r.serial}
+	old := r
+	key := []any{r.issuer, r.serial}
 	// t keeps the errors.
 	if found, _ := t.Row(`SELECT since, reason, invalid_since, not_after FROM imported_revocations
 		WHERE issuer = $1 AND serial = $2`, key, &old.since, &old.reason, &old.invalidSince, &old.notAfter); found {
-		if r = old.merge(r); r == old {
+		r = old.merge(r)
+		if r == old {
 			return false
 		}
 	}
@@ -80,7 +83,8 @@ func (r revocationRow) add(t *store.Tx, now time.Time) bool {
 	var keyID, holder string
 	if found, _ := t.Row(`UPDATE imported_certificates SET revoked = 1 WHERE issuer = $1 AND serial = $2
 		RETURNING key_id, holder`, key, &keyID, &holder); found {
-		if UnmarkRenewed(t, holder); r.reason == ledger.KeyCompromise {
+		UnmarkRenewed(t, holder)
+		if r.reason == ledger.KeyCompromise {
 			reportKey(t, keyID, now)
 		}
 	}
@@ -123,7 +127,8 @@ type family struct {
 
 // revokeRenewals schedules the revocation of all certificates in some families, and reports whether it found any.
 func revokeRenewals(t *store.Tx, families []family) (found bool) {
-	keys, credentials := make([]string, len(families)), map[string]bool{}
+	keys := make([]string, len(families))
+	credentials := map[string]bool{}
 	for i, f := range families {
 		var credential string
 		// t keeps the error.
@@ -178,7 +183,8 @@ func (r *Record) Revoked(t *store.Tx) bool {
 func RevokeKey(t *store.Tx, keyID string, now time.Time) bool {
 	families, err := store.Collect(t.Context(), t, func(f *family) []any { return []any{&f.issuer, &f.serial} },
 		`SELECT issuer, serial FROM imported_certificates WHERE key_id = $1`, keyID)
-	if t.Fail(err); len(families) == 0 {
+	t.Fail(err)
+	if len(families) == 0 {
 		return false
 	}
 	for i := range families {

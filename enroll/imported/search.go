@@ -24,7 +24,8 @@ func Names(cert *x509.Certificate) []string {
 	for _, uri := range cert.URIs {
 		names = append(names, uri.String())
 	}
-	if names = append(names, cert.EmailAddresses...); len(names) == 0 && cert.Subject.CommonName != "" {
+	names = append(names, cert.EmailAddresses...)
+	if len(names) == 0 && cert.Subject.CommonName != "" {
 		names = append(names, cert.Subject.CommonName)
 	}
 	return names
@@ -84,9 +85,11 @@ func (s *Store) Search(ctx context.Context, f Filter, limit int) ([]*Record, err
 // query returns the arguments of records for a search.
 func (f Filter) query(limit int) (from, where string, args []any) {
 	var w store.Where
-	from, index := `imported_certificates c`, "c"
+	from = `imported_certificates c`
+	index := "c"
 	if f.Name != "" && f.Serial == "" {
-		from, index = `imported_terms t CROSS JOIN imported_certificates c`, "t"
+		from = `imported_terms t CROSS JOIN imported_certificates c`
+		index = "t"
 		w.AndIf(`t.term = ? AND c.serial = t.serial AND c.issuer = t.issuer`, Term(f.Name))
 	} else {
 		w.AndIf(`EXISTS (SELECT 1 FROM imported_terms t WHERE t.term = ?
@@ -96,7 +99,8 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 	chosen := index == "t"
 	equal := func(column, value, partial string) {
 		if chosen {
-			column, partial = column+` || ''`, ""
+			column = column + ` || ''`
+			partial = ""
 		}
 		w.AndIf(column+` = ?`+partial, value)
 		chosen = chosen || value != ""

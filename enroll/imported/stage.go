@@ -39,7 +39,8 @@ type checkedItem struct {
 
 // stage checks items, and adds those that change something to an open import.
 func (s *Store) stage(ctx context.Context, p *Progress, items []Item) error {
-	chains, credentials := s.cfg.Chains(), map[string]bool{"": true}
+	chains := s.cfg.Chains()
+	credentials := map[string]bool{"": true}
 	var checked []checkedItem
 	for _, item := range items {
 		c, err := checkItem(item, chains)
@@ -90,9 +91,11 @@ func (s *Store) checkCredential(ctx context.Context, c checkedItem, known map[st
 
 // checkItem checks an item and puts it into canonical form. The result has no issuer if the item is to be skipped.
 func checkItem(item Item, chains [][]*x509.Certificate) (c checkedItem, err error) {
-	switch c.Item = item; {
+	c.Item = item
+	switch {
 	case item.Certificate != nil && item.Revocation == nil && item.CRLNumber == nil:
-		if c.issuer, c.cert, err = item.Certificate.check(chains); c.cert != nil {
+		c.issuer, c.cert, err = item.Certificate.check(chains)
+		if c.cert != nil {
 			c.serial = c.cert.SerialNumber.Text(16)
 		}
 		return c, err
@@ -174,13 +177,16 @@ func parseHex(text string) (*big.Int, bool) {
 
 // stage adds an item to an import, unless the database or the import has it already.
 func (c checkedItem) stage(t *store.Tx, p *Progress) error {
-	place, rest := int64(p.Staged), c.Item
+	place := int64(p.Staged)
+	rest := c.Item
 	var der []byte
-	if rest.Source = ""; c.Certificate != nil {
+	rest.Source = ""
+	if c.Certificate != nil {
 		if known, err := c.known(t); known || err != nil {
 			return err
 		}
-		place, der = place+certificatePlaces, c.Certificate.DER
+		place = place + certificatePlaces
+		der = c.Certificate.DER
 		rest.Certificate = &Certificate{Credential: c.Certificate.Credential, Account: c.Certificate.Account}
 	}
 	encoded, _ := json.Marshal(rest) // checkItem has limited the years, so this cannot fail.

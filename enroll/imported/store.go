@@ -22,7 +22,8 @@ type stagedItem struct {
 
 // storePage moves the next items of a committed import to the tables that count, and updates p.
 func (s *Store) storePage(ctx context.Context, p *Progress) error {
-	now, next := s.cfg.Now(), *p
+	now := s.cfg.Now()
+	next := *p
 	err := s.reads.Transact(ctx, func(t *store.Tx) error {
 		lock(t)
 		committed, err := t.Row(`SELECT staged, stored, certificates, attached, revocations FROM imports
@@ -40,7 +41,8 @@ func (s *Store) storePage(ctx context.Context, p *Progress) error {
 		}
 		storeItems(t, items, &next, now)
 		state := "done"
-		if next.Done = len(items) < pageRows; !next.Done {
+		next.Done = len(items) < pageRows
+		if !next.Done {
 			state = "committed"
 		}
 		if len(items) > 0 {
@@ -62,7 +64,8 @@ func storeItems(t *store.Tx, items []stagedItem, p *Progress, now time.Time) {
 	urls := map[Location]time.Time{}
 	var revoked []family
 	for _, item := range items {
-		switch p.Stored++; {
+		p.Stored++
+		switch {
 		case item.Certificate != nil:
 			item.storeCertificate(t, p, urls, now)
 		case item.CRLNumber != nil:
@@ -85,7 +88,9 @@ func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location
 		t.Fail(fmt.Errorf("reading a staged certificate: %w", err))
 		return
 	}
-	serial, key, notAfter := cert.SerialNumber.Text(16), keyID(cert), cert.NotAfter.UnixMilli()
+	serial := cert.SerialNumber.Text(16)
+	key := keyID(cert)
+	notAfter := cert.NotAfter.UnixMilli()
 	// The import may have begun before an admin revoked the credential with its certificates. t keeps the error.
 	if late, _ := t.Row(`SELECT 1 FROM enroll_credentials WHERE id = $1 AND certificates_revoked > 0
 		AND certificates_revoked BETWEEN $2 AND $3`,

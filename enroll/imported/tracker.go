@@ -45,11 +45,13 @@ func (t *Tracker) State() (*crl.State, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.refresh(); t.read.IsZero() {
+	t.refresh()
+	if t.read.IsZero() {
 		return nil, t.err
 	}
 	merged := *state
-	if merged.Imported = t.imported; t.imported != nil && t.err != nil && t.read.Before(state.AsOf) {
+	merged.Imported = t.imported
+	if t.imported != nil && t.err != nil && t.read.Before(state.AsOf) {
 		merged.AsOf = t.read
 	}
 	return &merged, err
@@ -93,7 +95,8 @@ func (t *Tracker) load() error {
 	if err != nil {
 		return err
 	}
-	t.revision, t.accepted = revision, accepted
+	t.revision = revision
+	t.accepted = accepted
 	t.imported = nil
 	if len(entries) > 0 || last != "" {
 		number := big.NewInt(revision)
@@ -120,7 +123,8 @@ func (t *Tracker) entries() (entries []crl.Entry, _ error) {
 			if e.Serial, ok = parseHex(row.serial); !ok {
 				return nil, fmt.Errorf("the serial number %.80q is damaged", row.serial)
 			}
-			entries, after = append(entries, e), row.serial
+			entries = append(entries, e)
+			after = row.serial
 		}
 		if err != nil || len(rows) < pageRows {
 			return entries, err

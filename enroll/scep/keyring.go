@@ -63,7 +63,8 @@ func NewKeyring(cfg KeyringConfig) *Keyring { return &Keyring{cfg: cfg} }
 func (k *Keyring) RAs(ctx context.Context) ([]RA, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	ca, now := k.cfg.CA(), k.cfg.Now()
+	ca := k.cfg.CA()
+	now := k.cfg.Now()
 	ras, err := k.load(ctx, now)
 	if err != nil {
 		return nil, err
@@ -136,7 +137,8 @@ func (k *Keyring) create(ctx context.Context, ca Signer, now time.Time) (ra RA, 
 		now.UnixMilli()); err != nil {
 		return RA{}, err
 	}
-	ra.Key, k.unused = k.unused, nil
+	ra.Key = k.unused
+	k.unused = nil
 	_, err = k.cfg.DB.ExecContext(ctx, `INSERT INTO scep_authorities (serial, certificate, private_key, not_after)
 		VALUES ($1, $2, $3, $4)`, serial, ra.Certificate.Raw, key, ra.Certificate.NotAfter.UnixMilli())
 	return ra, err

@@ -158,7 +158,8 @@ type encryptedContent struct {
 
 // encrypt returns an EnvelopedData with AES-128-CBC, which every client must support (RFC 8894 section 2.9).
 func encrypt(content []byte, to *x509.Certificate) ([]byte, error) {
-	key, iv := randomBytes(16), randomBytes(aes.BlockSize)
+	key := randomBytes(16)
+	iv := randomBytes(aes.BlockSize)
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, err

@@ -85,7 +85,8 @@ func (s *server) issue(ctx context.Context, m *message, ra RA) (*enroll.Issued, 
 	case refusal == nil && ok:
 	case ownKey && challenge != "":
 		id, password, _ := strings.Cut(challenge, ":")
-		if client, refusal = s.Issuer.AuthenticateCredential(ctx, id, enroll.Password(password)); refusal != nil {
+		client, refusal = s.Issuer.AuthenticateCredential(ctx, id, enroll.Password(password))
+		if refusal != nil {
 			return nil, refusal
 		}
 	case refusal != nil && !m.selfIssued():

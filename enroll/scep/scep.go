@@ -84,7 +84,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var err error
 	switch r.URL.Query().Get("operation") {
 	case "GetCACaps":
-		contentType, body = "text/plain", []byte(capabilities)
+		contentType = "text/plain"
+		body = []byte(capabilities)
 	case "GetCACert":
 		contentType, body, err = s.caCertificates(ctx, r.UserAgent())
 	case "PKIOperation":

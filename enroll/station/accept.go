@@ -44,7 +44,8 @@ func newAnswer(serial string, der, issuer []byte) Answer {
 		Possession:  ledger.PossessionName(ledger.PossessionSelf),
 	}
 	if issuer != nil {
-		a.Issuer, a.Possession = string(ca.EncodeCertificate(issuer)), ledger.PossessionName(ledger.PossessionAttested)
+		a.Issuer = string(ca.EncodeCertificate(issuer))
+		a.Possession = ledger.PossessionName(ledger.PossessionAttested)
 	}
 	return a
 }
@@ -69,7 +70,9 @@ func (s *Station) accept(ctx context.Context, in Request) (Answer, error) {
 	if err := s.checkNotRecalled(ctx, d); err != nil {
 		return Answer{}, err
 	}
-	der, issuer, issuerID := d.der, []byte(nil), any(nil)
+	der := d.der
+	issuer := []byte(nil)
+	issuerID := any(nil)
 	if d.csr != nil {
 		if der, err = s.issuer.Issue(d.csr, d.serial, s.Now()); err != nil {
 			return Answer{}, err
@@ -77,7 +80,8 @@ func (s *Station) accept(ctx context.Context, in Request) (Answer, error) {
 		if refusal := ca.CheckReadable(der); refusal != nil && !s.cfg.AllowUnreadable {
 			return Answer{}, refusal
 		}
-		issuer, issuerID = s.issuer.CA().Raw, s.issuerID
+		issuer = s.issuer.CA().Raw
+		issuerID = s.issuerID
 	}
 	stored, err := s.writer.Exec(ctx, `INSERT INTO certificates (serial, key, der, issuer, profile, client, accepted)
 		VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,

@@ -153,7 +153,8 @@ func (s *Station) list(ctx context.Context, in Search) (admin.Page[Record], erro
 		after, in.Size())
 	records := make([]Record, len(rows))
 	for i, r := range rows {
-		records[i], after = r.record(), int64(r.id)
+		records[i] = r.record()
+		after = int64(r.id)
 	}
 	return admin.NewPage(in.PageRequest, records, func(Record) string { return fmt.Sprint(after) }), err
 }

@@ -132,7 +132,8 @@ func (s *Station) uploadBatches(ctx context.Context) error {
 			failure.error = s.upload(ctx, ids[0])
 		}
 		if failure.error == nil {
-			if s.failure.Store(nil); len(ids) == 0 {
+			s.failure.Store(nil)
+			if len(ids) == 0 {
 				return nil
 			}
 			continue
@@ -179,7 +180,8 @@ func (s *Station) openPolicy(ctx context.Context) error {
 
 // upload submits a batch and stores its results. It marks the batch as stale if its file is lost or damaged.
 func (s *Station) upload(ctx context.Context, id string) error {
-	c, now := s.policy.Load().Client(), s.Now()
+	c := s.policy.Load().Client()
+	now := s.Now()
 	if err := trustpolicy.CheckLedger(ctx, c, now, maxSkew); err != nil {
 		return fmt.Errorf("%w; the station's clock says %s", err, now.UTC().Format(time.RFC3339))
 	}
@@ -209,7 +211,8 @@ func (s *Station) upload(ctx context.Context, id string) error {
 		return nil
 	})
 	if code, _ := reason.CodeOf(err); code == reason.BatchRevoked {
-		results, err = append(results, slices.Repeat([]batch.Result{{Code: code}}, f.Len()-len(results))...), nil
+		results = append(results, slices.Repeat([]batch.Result{{Code: code}}, f.Len()-len(results))...)
+		err = nil
 	}
 	if err != nil {
 		return fmt.Errorf("batch %s: %w", id, err)

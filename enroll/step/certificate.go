@@ -22,13 +22,16 @@ func (s *server) renew(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok && err != nil {
 		var t *token
 		if t, err = parseToken(text, s.Hosts, s.Now()); err == nil {
-			cert, req.ID, req.Evidence = t.certificate, "step/"+t.id, []byte(text)
+			cert = t.certificate
+			req.ID = "step/" + t.id
+			req.Evidence = []byte(text)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	if req.PublicKey = cert.PublicKey; req.Evidence == nil {
+	req.PublicKey = cert.PublicKey
+	if req.Evidence == nil {
 		req.Evidence = cert.Raw // A handshake leaves no message to keep.
 	}
 	return s.issue(r.Context(), cert, req)

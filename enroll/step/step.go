@@ -67,7 +67,8 @@ func NewHandler(cfg Config) (http.Handler, error) {
 		cfg.Now = time.Now
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	s, mux := &server{cfg}, http.NewServeMux()
+	s := &server{cfg}
+	mux := http.NewServeMux()
 	for _, base := range []string{"", "/1.0"} {
 		handle := func(method, path string, status int, do operation) {
 			mux.Handle(method+" "+base+path, s.serve(status, do))

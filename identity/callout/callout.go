@@ -88,7 +88,8 @@ func (c *Client) Rotate(ctx context.Context, overlap time.Duration) (string, err
 	if overlap < 0 || overlap > MaxOverlap {
 		return "", reason.New(reason.BadRequest, "the overlap is %v, but must be from 0 to %v", overlap, MaxOverlap)
 	}
-	secret, now := newSecret(), c.cfg.Now()
+	secret := newSecret()
+	now := c.cfg.Now()
 	return "whsec_" + base64.StdEncoding.EncodeToString(secret), store.Transact(ctx,
 		c.cfg.DB, func(tx *store.Tx) error {
 			var generation int64

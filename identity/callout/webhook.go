@@ -129,21 +129,27 @@ func (w *Webhook) Prepare(
 	if (own >= maxPerSender || w.queued[lane].Load() >= MaxQueued) && e.Type != KeyRemoved && e.Type != PersonPorted {
 		return "", nil, reason.New(reason.WebhookQueueFull, "")
 	}
-	id, now := "msg_"+rand.Text(), w.cfg.Now()
+	id = "msg_" + rand.Text()
+	now := w.cfg.Now()
 	e.Timestamp, e.Data.Expires = now.UTC().Truncate(time.Second), e.Data.Expires.UTC().Truncate(time.Second)
 	body, err := json.Marshal(e)
 	if err == nil {
 		body, err = w.cfg.Secrets.Encrypt(ctx, w.reads, bodyColumn, id, body)
 	}
-	held, due, person := 0, now, "did"
+	held := 0
+	due := now
+	person := "did"
 	if e.Type == PersonPorted {
 		person = "NULL"
 	} else if lane == Notices {
-		held, due = 1, now.Add(holdTime)
+		held = 1
+		due = now.Add(holdTime)
 	}
-	owner, name := `did = $9`, e.Data.DID
+	owner := `did = $9`
+	name := e.Data.DID
 	if name == "" {
-		owner, name = `phone = $9 AND suspended = 0`, e.Data.Phone
+		owner = `phone = $9 AND suspended = 0`
+		name = e.Data.Phone
 	}
 	return id, func(tx *store.Tx) {
 		tx.Change(`INSERT INTO webhook_events (id, lane, sender, type, did, body, held, created_at, next_at, expires)

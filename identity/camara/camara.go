@@ -120,7 +120,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer, err := s.answer(w, r)
 	if err != nil {
 		info := s.errorInfo(err)
-		status, answer = info.Status, info
+		status = info.Status
+		answer = info
 	}
 	if status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")

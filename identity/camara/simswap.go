@@ -52,7 +52,8 @@ func (s *server) retrieveDate(ctx context.Context, a *Access, body []byte) (any,
 
 // latestChange returns when a line last got a SIM. Either the token or the number identifies the line, but not both.
 func (s *server) latestChange(ctx context.Context, a *Access, number *string, operation string) (time.Time, error) {
-	line, err := a.Line, checkPhone(number)
+	line := a.Line
+	err := checkPhone(number)
 	switch {
 	case err != nil:
 	case line != nil && number != nil:

@@ -47,7 +47,8 @@ func claimOf(r *person.Record, name string, day time.Time) (value any, known boo
 	if name == "phone_number" {
 		return r.Phone, r.Phone != ""
 	}
-	if value, known = r.Claims[name]; known {
+	value, known = r.Claims[name]
+	if known {
 		return value, true
 	}
 	threshold, isAge := strings.CutPrefix(name, "age_over_")

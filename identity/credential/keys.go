@@ -132,7 +132,8 @@ func (i *Issuer) ReplaceKey(ctx context.Context) error {
 // know which tokens were used since its backup, nor which credentials were issued or revoked.
 func AfterRestore(ctx context.Context, tx *store.Tx, vault *secrets.Store, now time.Time) error {
 	tx.Change(`DELETE FROM credential_wallets`)
-	if tx.Change(`UPDATE credentials SET did = NULL`); !tx.Change(`DELETE FROM credential_keys`) {
+	tx.Change(`UPDATE credentials SET did = NULL`)
+	if !tx.Change(`DELETE FROM credential_keys`) {
 		return nil
 	}
 	return addKey(ctx, tx, vault, 1, now)

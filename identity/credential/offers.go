@@ -45,7 +45,8 @@ func (i *Issuer) Offer(ctx context.Context, did, loginKey string) (*Offer, error
 	if _, err := i.holder(ctx, did, loginKey); err != nil {
 		return nil, err
 	}
-	code, expires := rand.Text(), i.cfg.Now().Add(offerLifetime)
+	code := rand.Text()
+	expires := i.cfg.Now().Add(offerLifetime)
 	err := store.Transact(ctx, i.cfg.DB, func(tx *store.Tx) error {
 		tx.Change(`DELETE FROM credential_wallets WHERE did = $1 AND grant_hash NOT IN
 			(SELECT grant_hash FROM credential_wallets WHERE did = $1 AND grant_type = $2
@@ -96,7 +97,8 @@ func (i *Issuer) exchange(ctx context.Context, grantType, secret string) (access
 	if grantType == grantRefresh {
 		family, _, _ = strings.Cut(secret, ".")
 	}
-	access, refresh = rand.Text(), family+"."+rand.Text()
+	access = rand.Text()
+	refresh = family + "." + rand.Text()
 	now := i.cfg.Now()
 	changed, err := store.Changed(i.cfg.DB.ExecContext(ctx, `UPDATE credential_wallets
 		SET grant_hash = $1, grant_type = $2, expires = $3, access = $4, access_expires = $5, family = $9

@@ -130,7 +130,8 @@ func (i *Issuer) handler(e endpoint) http.HandlerFunc {
 		answer, err := e(r)
 		status := http.StatusOK
 		if refusal, ok := errors.AsType[*oauthError](err); ok {
-			status, answer = http.StatusBadRequest, object{"error": refusal.name, "error_description": refusal.Error()}
+			status = http.StatusBadRequest
+			answer = object{"error": refusal.name, "error_description": refusal.Error()}
 			if refusal.name == "invalid_token" {
 				status = http.StatusUnauthorized
 				h.Set("WWW-Authenticate", `Bearer error="invalid_token"`)
@@ -139,7 +140,8 @@ func (i *Issuer) handler(e endpoint) http.HandlerFunc {
 			if r.Context().Err() == nil {
 				i.cfg.Logger.Error("a wallet's request failed", "error", err)
 			}
-			status, answer = http.StatusServiceUnavailable, object{"error": "temporarily_unavailable"}
+			status = http.StatusServiceUnavailable
+			answer = object{"error": "temporarily_unavailable"}
 		}
 		h.Set("Content-Type", "application/json")
 		h.Set("Cache-Control", "no-store")

@@ -170,7 +170,8 @@ func (i *Issuer) readList(ctx context.Context) (list statusList, revoked tally, 
 	list = make(statusList, last/8+1)
 	for _, index := range indexes {
 		list[index/8] |= 1 << (index % 8)
-		revoked.count, revoked.sum = revoked.count+1, revoked.sum+index
+		revoked.count = revoked.count + 1
+		revoked.sum = revoked.sum + index
 	}
 	return list, revoked, nil
 }
@@ -208,7 +209,8 @@ func (i *Issuer) signToken(ctx context.Context, requests []string) (tokens []str
 	case s == nil:
 		return nil, errors.New("the status list has not been read")
 	}
-	now, signed := i.cfg.Now(), map[int64]string{}
+	now := i.cfg.Now()
+	signed := map[int64]string{}
 	for _, generation := range requests {
 		key := activeKey(s.keys, now)
 		n := slices.IndexFunc(s.keys, func(k signingKey) bool { return fmt.Sprint(k.generation) == generation })
@@ -221,7 +223,8 @@ func (i *Issuer) signToken(ctx context.Context, requests []string) (tokens []str
 				IssuedAt: now.Unix(),
 				Expires:  now.Add(tokenLifetime).Unix(),
 			}
-			claims.StatusList.Bits, claims.StatusList.List = 1, s.compressed
+			claims.StatusList.Bits = 1
+			claims.StatusList.List = s.compressed
 			if signed[key.generation], err = signJWT(i.jwk(key), statusListJWT, claims); err != nil {
 				return nil, err
 			}

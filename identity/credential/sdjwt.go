@@ -176,7 +176,8 @@ func parseSDJWT(text string) (*sdJWT, error) {
 	s := &sdJWT{token: parts[0], keyBinding: parts[len(parts)-1]}
 	s.bound = strings.TrimSuffix(text, s.keyBinding)
 	var err error
-	switch s.signed, err = parseJWT(s.token, credentialJWT, &s.payload); {
+	s.signed, err = parseJWT(s.token, credentialJWT, &s.payload)
+	switch {
 	case err != nil:
 		return nil, reason.New(reason.BadPresentation, "%v", err)
 	case s.Type != Type:
@@ -210,7 +211,8 @@ func (s *sdJWT) claims() (map[string]any, error) {
 	if len(x.unused) != len(s.disclosures) {
 		return nil, reason.New(reason.BadDisclosure, "a disclosure is repeated")
 	}
-	if x.object(claims); len(x.unused) > 0 {
+	x.object(claims)
+	if len(x.unused) > 0 {
 		x.fail("the credential has no digest of a disclosure")
 	}
 	for name := range claims {

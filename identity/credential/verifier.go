@@ -123,7 +123,8 @@ func (v *Verifier) issuer(kid string, now time.Time) (*provenIssuer, error) {
 	}
 	issuer := &provenIssuer{name: name, asOf: status.AsOf.UTC()}
 	a, err := decodeAnchor(written.Value)
-	if issuer.key = a.key(name, kid); err != nil || issuer.key == nil {
+	issuer.key = a.key(name, kid)
+	if err != nil || issuer.key == nil {
 		return nil, reason.New(reason.UnknownIssuer, "the proof of %s lacks the key %.120q", name, kid)
 	}
 	issuer.list, err = openStatusList(proof.StatusList, a.Digest)

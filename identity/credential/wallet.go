@@ -44,7 +44,8 @@ func (w Wallet) Fill(n int, issue func(keys []jose.JSONWebKey) (*Batch, error)) 
 		if err != nil {
 			return nil, err
 		}
-		private, public = append(private, jose.JSONWebKey{Key: key}), append(public, jose.JSONWebKey{Key: key.Public()})
+		private = append(private, jose.JSONWebKey{Key: key})
+		public = append(public, jose.JSONWebKey{Key: key.Public()})
 	}
 	batch, err := issue(public)
 	if err != nil {

@@ -42,7 +42,9 @@ func (c *cache) put(size uint64, r request, a *answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if size > c.size {
-		c.size, c.bytes, c.answers = size, 0, map[request]*answer{}
+		c.size = size
+		c.bytes = 0
+		c.answers = map[request]*answer{}
 	}
 	if size < c.size || c.answers[r] != nil || cost(r, a) > c.limit {
 		return

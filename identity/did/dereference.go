@@ -82,6 +82,7 @@ func extend(endpoint, ref *url.URL) *url.URL {
 		endpoint.RawQuery += "&"
 	}
 	endpoint.RawQuery += ref.RawQuery
-	endpoint.Fragment, endpoint.RawFragment = ref.Fragment, ref.RawFragment
+	endpoint.Fragment = ref.Fragment
+	endpoint.RawFragment = ref.RawFragment
 	return endpoint
 }

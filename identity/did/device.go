@@ -120,7 +120,8 @@ func (d *device) apply(e *entry) error {
 			continue // A revocation is permanent, so a later one changes nothing.
 		}
 		if status := c.statusAfter(e); status != ledger.NoStatus {
-			c.status, c.changed = status, e.index
+			c.status = status
+			c.changed = e.index
 		}
 	}
 	switch a := e.args.(type) {

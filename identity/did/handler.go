@@ -126,7 +126,8 @@ func negotiate(accept string) (best string) {
 	if accept == "" || accept == MediaResolution {
 		return MediaResolution
 	}
-	bestWeight, bestIsRange := 0.0, false
+	bestWeight := 0.0
+	bestIsRange := false
 	for item := range strings.SplitSeq(accept, ",") {
 		name, params, err := mime.ParseMediaType(item)
 		if err != nil {
@@ -143,7 +144,9 @@ func negotiate(accept string) (best string) {
 			continue
 		}
 		if weight > bestWeight || weight == bestWeight && bestIsRange && !isRange {
-			best, bestWeight, bestIsRange = name, weight, isRange
+			best = name
+			bestWeight = weight
+			bestIsRange = isRange
 		}
 	}
 	return best
@@ -177,12 +180,15 @@ func render(result *Result, u URL, mediaType string) (a *answer, err error) {
 			return nil, reason.New(reason.DIDMediaTypeNotSupported, "%s needs the parameter service or serviceType",
 				mediaType)
 		}
-		a.status, a.location = http.StatusSeeOther, doc.Service[0].Endpoint
+		a.status = http.StatusSeeOther
+		a.location = doc.Service[0].Endpoint
 		return a, nil
 	case mediaType == MediaDereferencing, mediaType == MediaResolution && u.Fragment != "":
-		a.mediaType, content = MediaDereferencing, dereferenced{content, result.Resolution, result.Metadata}
+		a.mediaType = MediaDereferencing
+		content = dereferenced{content, result.Resolution, result.Metadata}
 	case mediaType == MediaResolution, content == nil:
-		a.mediaType, content = MediaResolution, Result{
+		a.mediaType = MediaResolution
+		content = Result{
 			Document:   doc,
 			Resolution: result.Resolution,
 			Metadata:   result.Metadata,
@@ -200,24 +206,33 @@ func (h *handler) failure(ctx context.Context, req request, err error) *answer {
 	} else if !ok {
 		e = reason.New(reason.Internal, "")
 	}
-	name, status := "INTERNAL_ERROR", http.StatusInternalServerError
+	name := "INTERNAL_ERROR"
+	status := http.StatusInternalServerError
 	switch e.Code {
 	case reason.InvalidDID:
-		name, status = "INVALID_DID", http.StatusBadRequest
+		name = "INVALID_DID"
+		status = http.StatusBadRequest
 	case reason.InvalidDIDURL:
-		name, status = "INVALID_DID_URL", http.StatusBadRequest
+		name = "INVALID_DID_URL"
+		status = http.StatusBadRequest
 	case reason.InvalidDIDOptions:
-		name, status = "INVALID_OPTIONS", http.StatusBadRequest
+		name = "INVALID_OPTIONS"
+		status = http.StatusBadRequest
 	case reason.DIDNotFound:
-		name, status = "NOT_FOUND", http.StatusNotFound
+		name = "NOT_FOUND"
+		status = http.StatusNotFound
 	case reason.DIDMediaTypeNotSupported:
-		name, status = "REPRESENTATION_NOT_SUPPORTED", http.StatusNotAcceptable
+		name = "REPRESENTATION_NOT_SUPPORTED"
+		status = http.StatusNotAcceptable
 	case reason.DIDMethodNotSupported:
-		name, status = "METHOD_NOT_SUPPORTED", http.StatusNotImplemented
+		name = "METHOD_NOT_SUPPORTED"
+		status = http.StatusNotImplemented
 	case reason.DIDFeatureNotSupported:
-		name, status = "FEATURE_NOT_SUPPORTED", http.StatusNotImplemented
+		name = "FEATURE_NOT_SUPPORTED"
+		status = http.StatusNotImplemented
 	case reason.MethodNotAllowed:
-		name, status = "FEATURE_NOT_SUPPORTED", http.StatusMethodNotAllowed
+		name = "FEATURE_NOT_SUPPORTED"
+		status = http.StatusMethodNotAllowed
 	case reason.Stale, reason.Busy, reason.Diverged:
 		status = http.StatusServiceUnavailable
 	default:

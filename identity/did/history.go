@@ -90,7 +90,8 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 		if err != nil {
 			return nil, err
 		}
-		certificates, h.all = append(certificates, entries), append(h.all, entries...)
+		certificates = append(certificates, entries)
+		h.all = append(h.all, entries...)
 	}
 	h.keys = append(h.keys, certificates)
 	first, err := x.entry(key.Certificates[0].LogIndex)

@@ -112,7 +112,8 @@ func (r *resolution) run() (*Result, error) {
 	if next != nil {
 		m.NextUpdate, m.NextVersionID = next.time, strconv.FormatUint(next.index, 10)
 	}
-	if m.Deactivated = s.status == Revoked || s.status == Retired; m.Deactivated {
+	m.Deactivated = s.status == Revoked || s.status == Retired
+	if m.Deactivated {
 		return &Result{Metadata: m}, nil
 	}
 	return &Result{Document: s.document, Resolution: ResolutionMetadata{ContentType: MediaDocument}, Metadata: m}, nil

@@ -56,7 +56,9 @@ func (x *index) writes(contract, key string, includes func(*entry) bool) ([]uint
 		if includes(e) {
 			return slices.Insert(next, 0, at), nil
 		}
-		if next, at = []uint64{at}, e.Write.Previous; at == 0 {
+		next = []uint64{at}
+		at = e.Write.Previous
+		if at == 0 {
 			return next, nil
 		}
 	}

@@ -148,7 +148,8 @@ func inputsOf(queries []Query) (inputs [][]byte, err error) {
 		if refusal, ok := errors.AsType[*reason.Error](q.Check()); ok {
 			return nil, reason.New(refusal.Code, "query %d: %s", i+1, refusal.Detail)
 		}
-		if inputs = append(inputs, numberInput(q.Phone)); q.Name != "" {
+		inputs = append(inputs, numberInput(q.Phone))
+		if q.Name != "" {
 			inputs = append(inputs, identityInput(q.Phone, q.Name, q.IDNumber))
 		}
 	}
@@ -243,8 +244,11 @@ func newReport(queries []Query, answers []answer, now time.Time) *Report {
 		outputs := a.outputs
 		for i, q := range queries {
 			var number, identity []byte
-			if number, outputs = outputs[0], outputs[1:]; q.Name != "" {
-				identity, outputs = outputs[0], outputs[1:]
+			number = outputs[0]
+			outputs = outputs[1:]
+			if q.Name != "" {
+				identity = outputs[0]
+				outputs = outputs[1:]
 			}
 			report.Results[i].add(a.source, a.list, number, identity, now)
 		}
@@ -255,7 +259,8 @@ func newReport(queries []Query, answers []answer, now time.Time) *Report {
 // add adds what a source's list says about the OPRF outputs of a number and of an identity, which may be nil.
 func (r *Result) add(source string, list tagList, number, identity []byte, now time.Time) {
 	if value, blocked := list.find(blockedEntry, number); blocked {
-		reasons, index := Reasons(), int(value>>reasonShift)
+		reasons := Reasons()
+		index := int(value >> reasonShift)
 		if index >= len(reasons) {
 			index = 0
 		}

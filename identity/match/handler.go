@@ -133,7 +133,8 @@ func (s *Service) loadList(ctx context.Context, digest string) (tagList, error) 
 		if err != nil {
 			return nil, err
 		}
-		s.served.digest, s.served.list = digest, entries
+		s.served.digest = digest
+		s.served.list = entries
 	}
 	return s.served.list, nil
 }

@@ -202,7 +202,8 @@ func (s *Service) Status(ctx context.Context) (status Status, err error) {
 	if err != nil {
 		return status, err
 	}
-	status.Joined, status.Pending = true, m.requested > m.completed
+	status.Joined = true
+	status.Pending = m.requested > m.completed
 	if failure := s.failure.Load(); failure != nil {
 		status.Failure = *failure
 	}
@@ -211,7 +212,8 @@ func (s *Service) Status(ctx context.Context) (status Status, err error) {
 		return status, err
 	}
 	if head.version > 0 {
-		status.Entries, status.KeyCreated = head.size, time.UnixMilli(head.epoch).UTC()
+		status.Entries = head.size
+		status.KeyCreated = time.UnixMilli(head.epoch).UTC()
 	}
 	if m.builtAt > 0 {
 		status.BuiltAt = time.UnixMilli(m.builtAt).UTC()

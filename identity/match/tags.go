@@ -41,7 +41,9 @@ func numberInput(phone string) []byte { return []byte("quorate/match/number/1\n"
 
 // identityInput returns the OPRF input for a number with its owner, or nil if the name or the ID number is missing.
 func identityInput(phone, name, idNumber string) []byte {
-	if name, idNumber = normalise(name), normalise(idNumber); name == "" || idNumber == "" {
+	name = normalise(name)
+	idNumber = normalise(idNumber)
+	if name == "" || idNumber == "" {
 		return nil
 	}
 	return []byte("quorate/match/identity/1\n" + phone + "\n" + name + "\n" + idNumber)

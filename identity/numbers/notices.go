@@ -46,9 +46,11 @@ func (s *Service) Notices(ctx context.Context, after Cursor) (page Page, err err
 		ORDER BY n.received, n.phone LIMIT $5`,
 		s.self, after.Received, after.Number, now.Unix(), pageSize)
 	for _, t := range list {
-		page.Notices, page.Next.Number = append(page.Notices, t.notice()), t.Number
+		page.Notices = append(page.Notices, t.notice())
+		page.Next.Number = t.Number
 	}
-	if page.More = len(list) == pageSize; !page.More {
+	page.More = len(list) == pageSize
+	if !page.More {
 		page.Next = Cursor{Received: now.Add(-time.Minute).UnixMilli()} // A transaction may commit late.
 	}
 	return page, store.Wrap("listing the porting notices", err)
@@ -75,7 +77,10 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 		if err != nil {
 			return fmt.Errorf("storing the porting notices: %w", err)
 		}
-		c.next, c.began, c.swept, c.room = Cursor{}, now, false, maxNotices-kept
+		c.next = Cursor{}
+		c.began = now
+		c.swept = false
+		c.room = maxNotices - kept
 	}
 	more := true
 	for n := 0; more && n < maxPages; n++ {
@@ -86,7 +91,8 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 		if err != nil {
 			return err
 		}
-		c.next, more = page.Next, page.More
+		c.next = page.Next
+		more = page.More
 	}
 	if c.swept || more {
 		return nil
@@ -100,7 +106,8 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 // keep stores the valid notices of a page. An invalid one keeps its stored predecessor from being withdrawn, because
 // the holder could otherwise end all notices by replacing its key.
 func (s *Service) keep(ctx context.Context, c *Copier, notices []Notice) error {
-	now, valid := s.cfg.Now(), make([]bool, len(notices))
+	now := s.cfg.Now()
+	valid := make([]bool, len(notices))
 	for i, n := range notices {
 		holder, err1 := FindHolder(n.Number, s.holderOf)
 		key, err2 := get[[]byte](s.cfg.Ledger, keyPrefix+holder)

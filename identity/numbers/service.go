@@ -77,13 +77,15 @@ func (s *Service) HoldsRange(operator string) (bool, error) {
 func (s *Service) RecordRanges(
 	ctx context.Context, namespaces []client.Namespace, organisations []client.Organisation,
 ) error {
-	names, holders := map[ledger.OrgID]string{}, map[string]string{}
+	names := map[ledger.OrgID]string{}
+	holders := map[string]string{}
 	for _, o := range organisations {
 		names[o.ID] = o.Name
 	}
 	for _, n := range namespaces {
 		if n.Type == ledger.NamespaceE164 && holders[n.Value] == "" {
-			if holders[n.Value] = ""; n.Ended == 0 {
+			holders[n.Value] = ""
+			if n.Ended == 0 {
 				holders[n.Value] = names[n.Owner]
 			}
 		}
@@ -146,11 +148,13 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 		number), st.row.fields()...)
 	// The holder's own record never expires. Another holder's statement counts until it expires or the range moves.
 	if found && (st.Holder == s.self || st.row.Holder == st.Holder && s.cfg.Now().Unix() < st.row.Expires) {
-		if st.with = st.row.Recipient; st.row.DID != "" {
+		st.with = st.row.Recipient
+		if st.row.DID != "" {
 			st.with, err = s.home(st.row.DID)
 		}
 	}
-	if st.Ported = st.with != "" && st.with != st.Holder; st.Ported {
+	st.Ported = st.with != "" && st.with != st.Holder
+	if st.Ported {
 		st.PortedWith = st.row.DID
 	}
 	if err == nil && st.Holder != "" {
@@ -162,7 +166,8 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 // readOwners sets Subscriber and Noticed with one statement. The holder and the subscriber's operator go by their own
 // records, so no notice counts for them.
 func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error {
-	query, args := `SELECT did, CAST(NULL AS BYTEA), '' FROM persons WHERE phone = $1`, []any{number}
+	query := `SELECT did, CAST(NULL AS BYTEA), '' FROM persons WHERE phone = $1`
+	args := []any{number}
 	if f.Holder != s.self {
 		query += ` UNION ALL SELECT '', person, recipient FROM number_notices WHERE phone = $1 AND holder = $2
 			AND expires > $3`
@@ -176,7 +181,8 @@ func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error
 		query, args...)
 	for _, r := range rows {
 		if r.did != "" {
-			f.Subscriber, f.Noticed = r.did, nil
+			f.Subscriber = r.did
+			f.Noticed = nil
 			break
 		}
 		f.Noticed = append(f.Noticed, r.Notice)

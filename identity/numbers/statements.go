@@ -82,7 +82,8 @@ func (s *Service) Issue(
 			expires = $5, signature = $6, salt = $7 WHERE phone = $1 AND did IN ('', $2)`,
 			t.Number, t.DID, t.Holder, to, t.Expires, t.Signature, t.Salt))
 		if err == nil && !stored && st.Subscriber == r.DID {
-			stored, err = true, s.store(ctx, &t)
+			stored = true
+			err = s.store(ctx, &t)
 		}
 		if err != nil {
 			return nil, err
@@ -286,7 +287,8 @@ func (s *Service) purge(ctx context.Context) error {
 // nil if the database fails.
 func (s *Service) Expiries(ctx context.Context) []daemon.Expiry {
 	list, _ := store.Collect(ctx, s.cfg.DB, func(e *daemon.Expiry) []any {
-		e.Kind, e.Automatic = "number_statement", true
+		e.Kind = "number_statement"
+		e.Automatic = true
 		return []any{&e.Name, store.Millis(&e.At)}
 	}, `SELECT n.holder, min(n.expires) * 1000 FROM ported_numbers n JOIN persons p ON p.phone = n.phone
 		AND p.did = n.did

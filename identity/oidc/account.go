@@ -263,7 +263,8 @@ func (p *accountPages) consentedApps(r *http.Request, a *account) (list []pages.
 		i := slices.IndexFunc(list, func(app pages.App) bool { return app.ID == c.ClientID })
 		if i < 0 {
 			signed := receipt.Approval // The app may have changed its name since.
-			i, list = len(list), append(list, pages.App{ID: c.ClientID, Name: signed.AppName, Origin: signed.AppOrigin})
+			i = len(list)
+			list = append(list, pages.App{ID: c.ClientID, Name: signed.AppName, Origin: signed.AppOrigin})
 		}
 		list[i].Consents = append(list[i].Consents, pages.GrantedConsent{Purpose: c.Purpose, Claims: c.Claims,
 			From: time.Unix(c.IssuedAt, 0), Until: time.Unix(c.Expires, 0)})
@@ -287,7 +288,8 @@ func (p *accountPages) withdraw(ctx context.Context, r *http.Request, a *account
 
 // askAgain takes a refusal back. No consent has the claim, so the next login that wants it asks the person.
 func (p *accountPages) askAgain(ctx context.Context, r *http.Request, a *account) error {
-	sector, claim := r.PostFormValue("sector"), r.PostFormValue("declined")
+	sector := r.PostFormValue("sector")
+	claim := r.PostFormValue("declined")
 	if !hostPattern.MatchString(sector) || !slices.Contains(Claims(), claim) {
 		return reason.New(reason.BadRequest, "")
 	}
@@ -353,7 +355,8 @@ func (p *accountPages) finishRegistration(w http.ResponseWriter, r *http.Request
 		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}
 	s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient})
-	s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: *passkey, Version: a.person.Version}
+	s.DID = a.person.DID
+	s.NewKey = &pendingKey{Passkey: *passkey, Version: a.person.Version}
 	method := methodPhone
 	if a.key.Kind == login.Passkey {
 		method = methodPasskey

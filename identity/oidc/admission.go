@@ -114,7 +114,11 @@ func (ad *admission) denyUnlessAdmitted(ctx context.Context, s *session, app *cl
 		return err
 	}
 	s.conclude(s.DID, reason.NotAdmitted.String(), "group="+app.Group)
-	s.Refusal, s.DID, s.Subject, s.Local, s.Remote = reason.NotAdmitted, "", "", nil, nil
+	s.Refusal = reason.NotAdmitted
+	s.DID = ""
+	s.Subject = ""
+	s.Local = nil
+	s.Remote = nil
 	return ad.sessions.deny(ctx, s)
 }
 

@@ -85,7 +85,8 @@ func (ap *approvals) requestFor(s *session, app *apps.App) *phone.Request {
 	case s.Flow == flowAccount:
 		r.Kind = phone.Account
 	case s.Flow == flowAddKey:
-		r.Kind, r.NewKey = phone.AddKey, &phone.NewKey{DID: s.DID, Version: s.NewKey.Version, Key: s.NewKey.Passkey.Key}
+		r.Kind = phone.AddKey
+		r.NewKey = &phone.NewKey{DID: s.DID, Version: s.NewKey.Version, Key: s.NewKey.Passkey.Key}
 	}
 	return r
 }
@@ -187,8 +188,10 @@ func (ap *approvals) approve(
 	if err := cmp.Or(checkConsent(r, a.Consent), ap.sessions.countApproval("login "+a.KeyID)); err != nil {
 		return err
 	}
-	now, key := ap.cfg.Now(), who.Key(a.KeyID)
-	if err = who.CheckSignIn(key, now); who.Status != login.Active {
+	now := ap.cfg.Now()
+	key := who.Key(a.KeyID)
+	err = who.CheckSignIn(key, now)
+	if who.Status != login.Active {
 		err = ap.suspended()
 	}
 	if err != nil { // Only the key's holder gets here, and the count above limits their records.
@@ -207,7 +210,8 @@ func (ap *approvals) approve(
 	}
 	if unmet := s.Ask.check(s.Subject, s.Local.ACR, s.Local.Time); unmet != nil {
 		s.Refusal, _ = reason.CodeOf(unmet)
-		s.Subject, s.Local = "", nil
+		s.Subject = ""
+		s.Local = nil
 		s.conclude(who.DID, s.Refusal.String(), "method="+s.Method)
 		return cmp.Or(ap.sessions.deny(ctx, s), unmet)
 	}
@@ -242,7 +246,8 @@ func (ap *approvals) approve(
 		return err
 	}
 	s.DID, s.target, s.sender, s.purgeAt = who.DID, "", "", s.AskedAt.Add(pageLifetime)
-	s.Offered, s.Declined = nil, nil
+	s.Offered = nil
+	s.Declined = nil
 	s.advance(stateApproved, now.Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
 	return ap.sessions.save(ctx, s)
@@ -296,7 +301,10 @@ func (ap *approvals) approveByToken(ctx context.Context, s *session, who *person
 	if err := s.Ask.check(s.Subject, ACRNetwork, now.Unix()); err != nil {
 		return err
 	}
-	s.DID, s.Scopes, s.Method, s.AskedAt = who.DID, s.Ask.Scopes, methodToken, now
+	s.DID = who.DID
+	s.Scopes = s.Ask.Scopes
+	s.Method = methodToken
+	s.AskedAt = now
 	s.Local = &approval{ACR: ACRNetwork, Time: now.Unix(), Claims: claimsOf(s.Scopes)}
 	s.advance(stateApproved, now.Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+ACRNetwork)

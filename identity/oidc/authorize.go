@@ -109,7 +109,8 @@ func (a *ask) readClaims(parameter string) error {
 			a.Subject = subjects[0]
 		}
 		acrs, restricted := requests["acr"].values()
-		if acrs = intersect(acrValues, acrs); restricted && requests["acr"].Essential {
+		acrs = intersect(acrValues, acrs)
+		if restricted && requests["acr"].Essential {
 			a.Required = slices.DeleteFunc(acrs, func(acr string) bool { return !a.accepts(acr) })
 			if len(a.Required) == 0 {
 				return reason.New(reason.LoginTooWeak, "the values of acr are %s", strings.Join(acrValues, ", "))
@@ -124,7 +125,8 @@ func (a *ask) readClaims(parameter string) error {
 // readFreshness adds the parameters prompt and max_age to a request.
 func (a *ask) readFreshness(form url.Values, now time.Time) error {
 	prompts := strings.Fields(form.Get("prompt"))
-	if a.Silent = slices.Contains(prompts, "none"); a.Silent && len(prompts) > 1 {
+	a.Silent = slices.Contains(prompts, "none")
+	if a.Silent && len(prompts) > 1 {
 		return invalidRequest("prompt=none allows no other value")
 	}
 	a.Fresh = len(intersect(prompts, []string{"login", "consent", "select_account"})) > 0
@@ -134,7 +136,8 @@ func (a *ask) readFreshness(form url.Values, now time.Time) error {
 		if err != nil {
 			return invalidRequest("max_age must be a number of seconds")
 		}
-		a.NotBefore, a.Fresh = now.Unix()-int64(seconds), a.Fresh || seconds == 0
+		a.NotBefore = now.Unix() - int64(seconds)
+		a.Fresh = a.Fresh || seconds == 0
 	}
 	if a.Fresh {
 		a.NotBefore = now.Unix()
@@ -254,7 +257,8 @@ func (pr *protocol) authenticate(
 	a, err := pr.askOf(as, x.form, x.app)
 	a.Message = "" // Only CIBA has a binding message. Anybody can write one into this request's URL.
 	if err == nil {
-		s, number := pr.sessions.draft(flowCode, a), strings.TrimPrefix(as.LoginHint, "tel:")
+		s := pr.sessions.draft(flowCode, a)
+		number := strings.TrimPrefix(as.LoginHint, "tel:")
 		if !phonePattern.MatchString(number) {
 			number = ""
 		}

@@ -72,7 +72,8 @@ func (s *session) appSession() string { return cmp.Or(s.Browser, s.id) }
 
 // logoutNotices returns the notices for the end of sessions. An app gets one for each sid.
 func logoutNotices(ended []*session, logout bool) (notices []logoutNotice) {
-	seen, visits := map[string]bool{}, map[string][]string{}
+	seen := map[string]bool{}
+	visits := map[string][]string{}
 	for _, s := range ended {
 		switch sid := s.Ask.ClientID + s.appSession(); {
 		case s.Subject == "" || s.Ask.ClientID == accountClient: // No app has a login.

@@ -94,7 +94,9 @@ func (bs *browsers) issue(
 	if err != nil {
 		return "", err
 	}
-	b.Local, b.Remote, b.AskedAt = nil, s.Remote, s.AskedAt
+	b.Local = nil
+	b.Remote = s.Remote
+	b.AskedAt = s.AskedAt
 	if s.Local != nil {
 		b.Local = &approval{KeyID: s.Local.KeyID, ACR: s.Local.ACR, Time: s.Local.Time}
 	}
@@ -105,7 +107,8 @@ func (bs *browsers) issue(
 	}
 	b.advance(stateIssued, s.AskedAt.Add(browserLifetime))
 	b.purgeAt = b.Deadline.Add(answerLifetime + onlineLifetime) // when the last token that depends on it has expired
-	s.Browser, s.companion = b.id, b
+	s.Browser = b.id
+	s.companion = b
 	if err := bs.sessions.save(r.Context(), s); err != nil {
 		return "", err
 	}
@@ -171,12 +174,14 @@ func (bs *browsers) end(ctx context.Context, b *session, detail string, keep ...
 		if !stays {
 			list = append(list, b)
 		}
-		if bs.notices.end(tx, list, true); b.Remote != nil {
+		bs.notices.end(tx, list, true)
+		if b.Remote != nil {
 			bs.notices.queue(tx, logoutNotice{Home: b.Remote})
 		}
 	}
 	if stays {
-		b.Deadline, b.effect = bs.cfg.Now(), logOut
+		b.Deadline = bs.cfg.Now()
+		b.effect = logOut
 		return bs.sessions.save(ctx, b)
 	}
 	return store.Transact(context.WithoutCancel(ctx), bs.cfg.DB, func(tx *store.Tx) error {

@@ -74,7 +74,8 @@ func (p *prompter) announce(ctx context.Context, s *session, number string) (err
 		if err != nil {
 			return err
 		}
-		if e.Data.Prompt = promptOf(r); s.ByPasskey {
+		e.Data.Prompt = promptOf(r)
+		if s.ByPasskey {
 			e.Data.URL = p.cfg.Issuer + approvalPath + p.hasher.approvalToken(s)
 		}
 	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App:
@@ -160,7 +161,8 @@ func (p *prompter) askSIM(ctx context.Context, s *session, number string) error 
 		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is
 		// enrolled.
 		// The platform's outage must not count against the app for a day.
-		if s.Refusal = reason.CalloutFailed; err != nil {
+		s.Refusal = reason.CalloutFailed
+		if err != nil {
 			s.purgeAt = s.AskedAt.Add(pageLifetime)
 		}
 		_ = p.sessions.deny(ctx, s) // Otherwise the request expires.
@@ -231,7 +233,8 @@ func (p *prompter) askPerson(ctx context.Context, s *session, method, number str
 	case methodPhone:
 		s.target = p.hasher.target(number)
 	case methodLink:
-		s.target, s.Deadline = p.hasher.target("link "+number), s.purgeAt
+		s.target = p.hasher.target("link " + number)
+		s.Deadline = s.purgeAt
 	}
 	if method == methodPhone && s.Flow != flowCIBA {
 		s.Code = newMatchingCode()

@@ -37,7 +37,8 @@ func lineOf(who *person.Person, key *person.Key, released []string) *camara.Line
 	var line camara.Line
 	if key.Kind == login.Card &&
 		(slices.Contains(released, claimNumberCheck) || slices.Contains(released, claimSIMNumber)) {
-		line.Phone, line.BySIM = who.Phone, true
+		line.Phone = who.Phone
+		line.BySIM = true
 	}
 	if slices.Contains(released, claimSIMChange) {
 		line.SIMChangedAt = who.SIMChangedAt
@@ -105,7 +106,8 @@ func (b *camaraBackend) access(ctx context.Context, token string) (*camara.Acces
 	if err != nil {
 		return nil, err
 	}
-	if access.Line = released.Line; access.Line == nil {
+	access.Line = released.Line
+	if access.Line == nil {
 		access.Line = new(camara.Line)
 	}
 	access.Line.DID = s.DID

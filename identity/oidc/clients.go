@@ -158,7 +158,8 @@ func (r *Registration) checkRedirects() error {
 			return reason.InField(field,
 				reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; a native app may also use a scheme such as com.example.shop", uri))
 		}
-		if r.Origin = cmp.Or(r.Origin, originOf(u)); r.Origin != originOf(u) {
+		r.Origin = cmp.Or(r.Origin, originOf(u))
+		if r.Origin != originOf(u) {
 			return reason.InField(field,
 				reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; register another app with the same sector for it", uri, r.Origin))
 		}
@@ -190,7 +191,8 @@ func (r *Registration) normalise() error {
 		return reason.InField("origin",
 			reason.New(reason.BadApp, "the app needs an origin such as https://shop.example"))
 	}
-	switch r.Sector = cmp.Or(r.Sector, origin.Hostname()); {
+	r.Sector = cmp.Or(r.Sector, origin.Hostname())
+	switch {
 	case !hostPattern.MatchString(origin.Hostname()) || !hostPattern.MatchString(r.Sector):
 		return reason.InField("sector",
 			reason.New(reason.BadApp, "the sector and the origin's host must be host names in lower-case ASCII"))
@@ -259,8 +261,12 @@ func (c *clients) registered(ctx context.Context, id string) (*clientRecord, err
 		return nil, fmt.Errorf("decoding app %s: %w", id, err)
 	}
 	// A restore has brought back credentials that were replaced.
-	if record.Name = app.Name; record.Rotations < app.Rotations {
-		record.SecretHash, record.JWKS, record.Retired, record.Rotations = nil, nil, nil, app.Rotations
+	record.Name = app.Name
+	if record.Rotations < app.Rotations {
+		record.SecretHash = nil
+		record.JWKS = nil
+		record.Retired = nil
+		record.Rotations = app.Rotations
 	}
 	return record, nil
 }

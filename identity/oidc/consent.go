@@ -122,7 +122,9 @@ func (s *session) showsConsent() bool { return s.Personal && s.DID != "" }
 // askConsent makes a waiting session show the consent screen of a person who has authenticated.
 func (ap *approvals) askConsent(ctx context.Context, s *session, who *person.Person, d decision) error {
 	s.DID, s.Offered, s.Declined = who.DID, heldClaims(who, s.Ask.Scopes), d.declined
-	s.Subject, s.Local, s.AskedAt = "", nil, ap.cfg.Now()
+	s.Subject = ""
+	s.Local = nil
+	s.AskedAt = ap.cfg.Now()
 	s.advance(stateWaiting, s.AskedAt.Add(pageLifetime))
 	return ap.sessions.save(ctx, s)
 }

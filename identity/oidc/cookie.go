@@ -101,7 +101,8 @@ func (c *cookies) bound(r *http.Request, id string) *session {
 	if err != nil || json.Unmarshal(data, s) != nil {
 		return nil
 	}
-	s.Ask.State, s.purgeAt = string(appState), s.Deadline
+	s.Ask.State = string(appState)
+	s.purgeAt = s.Deadline
 	return s
 }
 

@@ -34,7 +34,8 @@ func (r *clientRecord) credentials(now time.Time) (hashes []byte, keys []jose.JS
 		if i > 0 && !now.Before(c.Expires) {
 			continue
 		}
-		if hashes = append(hashes, c.SecretHash...); c.JWKS != nil {
+		hashes = append(hashes, c.SecretHash...)
+		if c.JWKS != nil {
 			keys = append(keys, c.JWKS.Keys...)
 		}
 	}
@@ -116,7 +117,8 @@ func matchesAny(hashes []byte, secret string) bool {
 
 // newSecret gives a server app without keys a new secret, and returns it. Any other app has none.
 func (r *clientRecord) newSecret() (secret string) {
-	if r.SecretHash = nil; r.JWKS == nil && !r.public() {
+	r.SecretHash = nil
+	if r.JWKS == nil && !r.public() {
 		secret = rand.Text() + rand.Text()
 		r.SecretHash = digest(secret)
 	}
@@ -176,7 +178,8 @@ func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, 
 		r.Retired[i].Expires = now.Add(min(old.Expires.Sub(now), overlap))
 	}
 	r.Retired = slices.DeleteFunc(r.Retired, func(c retiredCredential) bool { return !now.Before(c.Expires) })
-	r.JWKS, r.Rotations = rotation.JWKS, r.Rotations+1
+	r.JWKS = rotation.JWKS
+	r.Rotations = r.Rotations + 1
 	switch {
 	case r.public():
 		return "", reason.New(reason.BadApp, "a %s app has no secret and no keys", r.Kind)

@@ -85,7 +85,8 @@ func (d *disclosures) preview(ctx context.Context, o disclosure.Opening) (*discl
 	if err != nil {
 		return nil, err
 	}
-	f, self := disclosure.Referral{ID: r.ID}, d.cfg.Ledger.Operator()
+	f := disclosure.Referral{ID: r.ID}
+	self := d.cfg.Ledger.Operator()
 	_, err = store.Found(d.cfg.DB.QueryRowContext(ctx, `SELECT did, salt FROM disclosure_referrals WHERE id = $1`,
 		r.ID), &f.DID, &f.Salt)
 	switch {

@@ -46,7 +46,8 @@ func (s *session) outlastsLogout() bool {
 
 // endForPerson is a person.SignOut.
 func (lq *logoutQueue) endForPerson(tx *store.Tx, e person.Ending) {
-	all, chosen := lq.sessions.within(tx, e.DID), map[string]bool{}
+	all := lq.sessions.within(tx, e.DID)
+	chosen := map[string]bool{}
 	for _, s := range all {
 		switch {
 		case e.KeyID != "":

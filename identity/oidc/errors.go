@@ -53,27 +53,31 @@ func (re *responder) protocolError(err error) error {
 // explain returns the error that an app receives.
 func explain(err error) goidc.Error {
 	e, ok := errors.AsType[goidc.Error](err)
-	code, detail := reason.BadOAuthRequest, e.Description
+	code := reason.BadOAuthRequest
+	detail := e.Description
 	switch {
 	case errors.Is(err, errUnavailable):
 		e = goidc.NewError(errorUnavailable, "").WithStatusCode(http.StatusServiceUnavailable)
 	case !ok:
-		e, code = goidc.NewError("server_error", "").WithStatusCode(http.StatusInternalServerError),
-			reason.ServiceFailed
+		e = goidc.NewError("server_error", "").WithStatusCode(http.StatusInternalServerError)
+		code = reason.ServiceFailed
 	case e.Code == goidc.ErrorCodeAuthPending:
 		return e
 	case e.Code == goidc.ErrorCodeInvalidClient || e.Code == goidc.ErrorCodeUnauthorizedClient:
-		code, detail = reason.BadAppCredentials, ""
+		code = reason.BadAppCredentials
+		detail = ""
 	case e.Code == goidc.ErrorCodeInvalidGrant || e.Code == goidc.ErrorCodeInvalidToken ||
 		e.Code == goidc.ErrorCodeExpiredToken:
-		code, detail = reason.BadGrant, ""
+		code = reason.BadGrant
+		detail = ""
 	case e.Code == goidc.ErrorCodeUnknownUserID:
 		code = reason.UnknownPerson
 	case e.Unwrap() != nil: // The library's cause names the parameter.
 		detail = e.Unwrap().Error()
 	}
 	if refused, ok := errors.AsType[*reason.Error](err); ok && refused.Code != reason.LoginNotPending {
-		code, detail = refused.Code, refused.Detail
+		code = refused.Code
+		detail = refused.Detail
 	}
 	e.Description = strings.Map(func(r rune) rune { // RFC 6749, section 5.2, allows only these characters.
 		if r < ' ' || r > '~' || r == '"' || r == '\\' {
@@ -101,7 +105,8 @@ func (pr *protocol) report(x *exchange) {
 	if _, ok := errors.AsType[goidc.Error](x.err); !ok {
 		pr.cfg.Logger.Error("an OpenID Connect request failed", "error", x.err)
 	}
-	e, h := explain(x.err), x.w.Header()
+	e := explain(x.err)
+	h := x.w.Header()
 	if x.r.URL.Path == authorizePath {
 		if _, ok := errors.AsType[redirectable](x.err); ok {
 			parameters := errorParameters(x.err)
@@ -112,17 +117,20 @@ func (pr *protocol) report(x *exchange) {
 				ResponseMode: x.form.Get("response_mode"), State: x.form.Get("state")}, parameters)
 			return
 		}
-		status, page := http.StatusBadRequest, pages.Message{
+		status := http.StatusBadRequest
+		page := pages.Message{
 			Topic:  "bad-request",
 			Detail: string(e.Code) + ": " + e.Description,
 		}
 		if is(x.err, reason.AppUnproved) {
-			status, page = http.StatusForbidden, pages.Message{
+			status = http.StatusForbidden
+			page = pages.Message{
 				Topic:  "unproved",
 				Detail: reason.Of(reason.AppUnproved).Slug,
 			}
 		} else if e.StatusCode() >= http.StatusInternalServerError {
-			status, page.Topic = e.StatusCode(), "unavailable"
+			status = e.StatusCode()
+			page.Topic = "unavailable"
 		}
 		pr.pages.Render(x.w, x.r, status, page)
 		return

@@ -75,7 +75,9 @@ func (so *signOn) referTo(w http.ResponseWriter, r *http.Request, s *session, ho
 	// The home operator must not learn the sub. It cannot tell whether its session is the right person's, so it asks
 	// again.
 	d := s.Ask.demand
-	d.Silent, d.Fresh, d.Subject = silent, d.Fresh || d.Subject != "" && !silent, ""
+	d.Silent = silent
+	d.Fresh = d.Fresh || d.Subject != "" && !silent
+	d.Subject = ""
 	if silent && !s.Ask.Silent && len(d.Required) == 0 {
 		d.Required = d.Preferred // Otherwise the person gets the chance to use the preferred key.
 	}

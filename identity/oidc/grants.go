@@ -42,7 +42,8 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 		c.RedirectURIs = []string{uri}
 	}
 	if record.CIBA {
-		c.GrantTypes, c.CIBATokenDeliveryMode = append(c.GrantTypes, goidc.GrantCIBA), goidc.CIBADeliveryModePoll
+		c.GrantTypes = append(c.GrantTypes, goidc.GrantCIBA)
+		c.CIBATokenDeliveryMode = goidc.CIBADeliveryModePoll
 	}
 	if record.SIMSwap {
 		c.GrantTypes = append(c.GrantTypes, goidc.GrantClientCredentials)
@@ -136,7 +137,8 @@ func (pr *protocol) grant(ctx context.Context, s *session) *goidc.Grant {
 		RefreshTokenExpiresAt: expires,
 	}
 	if s.State == stateRedeemed {
-		g.AuthCodeConsumedAt, g.AuthReqIDConsumedAt = 1, 1
+		g.AuthCodeConsumedAt = 1
+		g.AuthReqIDConsumedAt = 1
 	}
 	return g
 }
@@ -344,14 +346,16 @@ func (pr *protocol) Grant(ctx context.Context, id string) (*goidc.Grant, error) 
 
 // SaveGrant implements goidc.GrantManager. It stores the step that the library has taken.
 func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
-	s, now := exchangeOf(ctx).session, pr.cfg.Now()
+	s := exchangeOf(ctx).session
+	now := pr.cfg.Now()
 	switch {
 	case g.RevokedAt != 0:
 		return pr.responder.protocolError(pr.notices.endNow(ctx, s))
 	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // The refresh is repeated, or does not rotate.
 		return nil
 	case s.State == stateRedeemed:
-		s.Refresh, s.RotatedAt = digest(g.RefreshToken), now
+		s.Refresh = digest(g.RefreshToken)
+		s.RotatedAt = now
 		err := pr.sessions.save(ctx, s)
 		if is(err, reason.LoginNotPending) { // Another request has just used the same token.
 			s, err = pr.sessions.get(ctx, s.id)
@@ -366,7 +370,8 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 		s.advance(stateRedeemed, now.Add(tokenLifetime))
 	default:
 		if g.RefreshToken != "" {
-			s.Refresh, s.Family = digest(g.RefreshToken), digest(familyOf(g.RefreshToken))
+			s.Refresh = digest(g.RefreshToken)
+			s.Family = digest(familyOf(g.RefreshToken))
 		}
 		if s.Local != nil {
 			s.Local.Signed = nil

@@ -58,12 +58,14 @@ func newKeyRing(generations []generation, now time.Time) (ring *keyRing, oldest 
 	published := slices.Clone(generations[active:])
 	oldest = generations[active].number
 	if active > 0 && now.Before(generations[active].activeFrom.Add(keyOverlap)) {
-		published, oldest = append(published, generations[active-1]), generations[active-1].number
+		published = append(published, generations[active-1])
+		oldest = generations[active-1].number
 	}
 	ring = &keyRing{oldest: oldest, until: generations[len(generations)-1].activeFrom.Add(keyLifetime)}
 	for _, g := range published {
 		for _, key := range g.keys {
-			ring.private, ring.public = append(ring.private, key), append(ring.public, key.Public())
+			ring.private = append(ring.private, key)
+			ring.public = append(ring.public, key.Public())
 		}
 	}
 	return ring, oldest
@@ -95,9 +97,11 @@ func (tk *tokenKeys) load(ctx context.Context) error {
 		return err
 	}
 	if n := len(generations); n == 0 || now.Sub(generations[n-1].activeFrom) >= keyLifetime-keyOverlap {
-		number, activeFrom := int64(1), now
+		number := int64(1)
+		activeFrom := now
 		if n > 0 {
-			number, activeFrom = generations[n-1].number+1, now.Add(keyOverlap)
+			number = generations[n-1].number + 1
+			activeFrom = now.Add(keyOverlap)
 		}
 		if err := tk.addGeneration(ctx, number, activeFrom); err != nil {
 			return err
@@ -162,7 +166,8 @@ func (tk *tokenKeys) addGeneration(ctx context.Context, number int64, activeFrom
 		if err != nil {
 			return err
 		}
-		keys[i].KeyID, keys[i].Use = KeyIDPrefix+base64.RawURLEncoding.EncodeToString(thumbprint), "sig"
+		keys[i].KeyID = KeyIDPrefix + base64.RawURLEncoding.EncodeToString(thumbprint)
+		keys[i].Use = "sig"
 	}
 	encoded, err := json.Marshal(jose.JSONWebKeySet{Keys: keys})
 	if err != nil {

@@ -33,7 +33,8 @@ func (rg *registrar) register(ctx context.Context, r Registration) (*Client, err
 	if err := cmp.Or(r.normalise(), rg.admission.checkRegistration(ctx, &r, nil)); err != nil {
 		return nil, err
 	}
-	id, record := apps.NewID(rg.cfg.Ledger.Operator()), &clientRecord{Registration: r}
+	id := apps.NewID(rg.cfg.Ledger.Operator())
+	record := &clientRecord{Registration: r}
 	secret := record.newSecret()
 	encoded, err := json.Marshal(record)
 	if err != nil {

@@ -93,9 +93,11 @@ func (t *sessions) countApproval(did string) error {
 	t.approving.Lock()
 	defer t.approving.Unlock()
 	if period := t.now().Truncate(pageLifetime); !period.Equal(t.period) {
-		t.period, t.approvals = period, map[string]int{}
+		t.period = period
+		t.approvals = map[string]int{}
 	}
-	if t.approvals[did]++; t.approvals[did] > maxApproved {
+	t.approvals[did]++
+	if t.approvals[did] > maxApproved {
 		return reason.New(reason.LoginFlood, "this person has signed in too often; wait ten minutes")
 	}
 	return nil
@@ -110,14 +112,16 @@ func (bs *browsers) trim(ctx context.Context) error {
 	}
 	for _, did := range dids {
 		list, err := bs.sessions.of(ctx, did)
-		kept, newer := map[string]int{}, map[string]bool{}
+		kept := map[string]int{}
+		newer := map[string]bool{}
 		for _, s := range list {
 			sid := s.Ask.ClientID + s.appSession()
 			if newer[sid] { // A notice would end the newer login's session at the app.
 				s.Subject = ""
 			}
 			newer[sid] = true
-			switch kept[s.Ask.ClientID]++; {
+			kept[s.Ask.ClientID]++
+			switch {
 			case kept[s.Ask.ClientID] <= maxKept || err != nil:
 			case s.Flow == flowBrowser:
 				err = bs.end(ctx, s, "by=limit")
@@ -143,14 +147,15 @@ func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any)
 	now := t.now().UnixMilli()
 	pattern, weight, size := s.part()
 	args := append(columns, now, pattern, weight, size)
-	allowed, anonymous := 0, s.anonymous()
+	allowed := 0
+	anonymous := s.anonymous()
 	if anonymous {
 		var err error
 		if allowed, err = t.currentAllowance(ctx); err != nil {
 			return err
 		}
-		query, args = query+` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`,
-			append(args, allowed)
+		query = query + ` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`
+		args = append(args, allowed)
 	}
 	if stored, err := t.writer.ExecThen(ctx, s.event, query+` ON CONFLICT DO NOTHING`, args...); stored || err != nil {
 		return err

@@ -54,10 +54,12 @@ func (l *logouts) readLogout(r *http.Request) (page pages.Logout, h *hint, err e
 		return pages.Logout{Detail: reason.New(reason.BadLogout, "%s", detail).Error()}, nil, nil
 	}
 	if token := r.FormValue("id_token_hint"); token != "" {
-		if h = l.keys.idTokenHint(token); h == nil || h.ClientID != cmp.Or(page.ClientID, h.ClientID) {
+		h = l.keys.idTokenHint(token)
+		if h == nil || h.ClientID != cmp.Or(page.ClientID, h.ClientID) {
 			return bad("id_token_hint must be an ID token of this app, signed with a key that is still published")
 		}
-		page.ClientID, page.IDToken = h.ClientID, token
+		page.ClientID = h.ClientID
+		page.IDToken = token
 	}
 	if page.ClientID == "" && page.RedirectURI == "" {
 		return page, nil, nil
@@ -150,7 +152,8 @@ func (l *logouts) endVisits(ctx context.Context, in envelope) (out envelope, err
 			err = l.notices.endNow(ctx, s)
 		default:
 			var b *session
-			if b, err = l.browsers.byID(ctx, s.Browser); b != nil {
+			b, err = l.browsers.byID(ctx, s.Browser)
+			if b != nil {
 				b.Remote = nil // The home operator needs no notice.
 				err = l.browsers.end(ctx, b, "by="+from.Name)
 			}

@@ -50,7 +50,9 @@ func (r *release) verifyNumber(check func(number string) error) error {
 	}
 	err := check(r.Line.Phone)
 	if numbers.Refused(err) {
-		r.Line.Phone, r.Line.BySIM, err = "", false, nil
+		r.Line.Phone = ""
+		r.Line.BySIM = false
+		err = nil
 	}
 	return err
 }
@@ -160,7 +162,8 @@ func (v *numberVerifier) copyNotices(ctx context.Context, copiers map[string]*nu
 	others, err := v.peers.others()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	errs, quotas := make([]error, len(others)), make([]daemon.Quota, len(others))
+	errs := make([]error, len(others))
+	quotas := make([]daemon.Quota, len(others))
 	var copying sync.WaitGroup
 	for i, o := range others {
 		if copiers[o.Name] == nil {

@@ -311,8 +311,9 @@ func (p *Provider) Run(ctx context.Context) {
 		err := p.Maintain(ctx)
 		tried()
 		if err == nil && wallclock.Age(swept, p.cfg.Now()) > time.Hour {
-			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.browsers.trim(ctx),
-				p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
+			err = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.browsers.trim(ctx),
+				p.cfg.Persons.WithdrawFromRemovedApps(ctx))
+			swept = p.cfg.Now()
 		}
 		return err
 	})

@@ -147,7 +147,8 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 	}
 	s := p.sessions.draft(flowPortIn, ask{})
 	secret, hash := s.newToken()
-	s.Secret, s.NewKey = hash, &pendingKey{Passkey: *passkey}
+	s.Secret = hash
+	s.NewKey = &pendingKey{Passkey: *passkey}
 	s.advance(stateIssued, p.cfg.Now().Add(moveLifetime))
 	sealed, err := p.peers.seal(typeMove, old.Name, passkey.Key)
 	if err := cmp.Or(err, p.sessions.save(r.Context(), s)); err != nil {
@@ -188,7 +189,8 @@ func (p *porting) confirmMove(w http.ResponseWriter, r *http.Request) error {
 	}
 	return p.accounts.managing(func(w http.ResponseWriter, r *http.Request, a *account) error {
 		s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient, Operator: m.Operator})
-		s.DID, s.NewKey = a.person.DID, &pendingKey{Passkey: person.Passkey{Key: *m.Key}, Version: a.person.Version}
+		s.DID = a.person.DID
+		s.NewKey = &pendingKey{Passkey: person.Passkey{Key: *m.Key}, Version: a.person.Version}
 		if err := p.prompter.askPerson(r.Context(), s, methodPasskey, "", nil); err != nil {
 			return err
 		}
@@ -220,7 +222,8 @@ func (p *porting) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *s
 		Endorsement: e.Signature,
 	}
 	request.Permit = p.permit(&request)
-	request.Phone, request.NewPasskey = "", nil
+	request.Phone = ""
+	request.NewPasskey = nil
 	http.Redirect(w, r, to.Issuer+portInPath+"/return?request="+encodeJSON(request), http.StatusSeeOther)
 	return nil
 }
@@ -237,8 +240,10 @@ func (p *porting) finishArrival(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || !decodeJSON(r.FormValue("request"), &request) {
 		return cmp.Or[error](err, reason.New(reason.BadRequest, ""))
 	}
-	request.Phone, request.NewCard, request.NewPasskey, request.Registered = m.Phone, nil, &s.NewKey.Passkey.Key,
-		&s.NewKey.Passkey
+	request.Phone = m.Phone
+	request.NewCard = nil
+	request.NewPasskey = &s.NewKey.Passkey.Key
+	request.Registered = &s.NewKey.Passkey
 	if _, err := p.portIn(audittrail.WithActor(r.Context(), "porting-link"), &request); err != nil {
 		return err
 	}

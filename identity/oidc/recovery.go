@@ -91,7 +91,8 @@ func (p *accountPages) outranks(s *session, a *account) bool {
 	if s.Flow != flowAccount || s.Local == nil || p.sessions.expired(s) {
 		return false
 	}
-	key, now := a.person.Key(s.Local.KeyID), p.cfg.Now()
+	key := a.person.Key(s.Local.KeyID)
+	now := p.cfg.Now()
 	return key != nil && !key.CoolingOff(now) &&
 		(a.key.CoolingOff(now) || key.Kind == login.Passkey && a.key.Kind != login.Passkey)
 }

@@ -62,7 +62,8 @@ func pick(attributes map[string]any, released []string) map[string]any {
 func (r *release) userinfo() map[string]any {
 	claims := pick(r.Attributes, r.Claims)
 	claims["home_operator"] = r.Home
-	if claims["key_changed_at"] = r.KeyChangedAt; r.ACR != ACRNetwork {
+	claims["key_changed_at"] = r.KeyChangedAt
+	if r.ACR != ACRNetwork {
 		claims["consent"] = r.Consent
 	}
 	return claims
@@ -108,7 +109,8 @@ func (rl *releaser) releaseIfValid(ctx context.Context, s *session, withProof bo
 	if err := rl.browsers.check(ctx, s); err != nil {
 		return nil, err
 	}
-	switch err = rl.admission.check(ctx, s); {
+	err = rl.admission.check(ctx, s)
+	switch {
 	case is(err, reason.NotAdmitted):
 		return nil, reason.New(reason.LoginEnded, "%v", err)
 	case err != nil:
@@ -147,7 +149,8 @@ func (rl *releaser) releaseLocally(ctx context.Context, s *session, withProof bo
 	}
 	attributes := map[string]any{}
 	maps.Copy(attributes, who.Claims)
-	if delete(attributes, "phone_number"); who.Phone != "" {
+	delete(attributes, "phone_number")
+	if who.Phone != "" {
 		attributes["phone_number"] = who.Phone
 	}
 	if slices.Contains(s.Local.Claims, person.GroupsClaim) { // acceptReferral keeps them from other operators' apps.
@@ -178,7 +181,8 @@ func (rl *releaser) releaseLocally(ctx context.Context, s *session, withProof bo
 
 // releaseFromHome asks the home operator about a login, and checks the answer against the ledger.
 func (rl *releaser) releaseFromHome(ctx context.Context, s *session, withProof bool) (*release, error) {
-	home, q := s.Remote.Operator, inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
+	home := s.Remote.Operator
+	q := inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
 	q.First = s.State != stateRedeemed
 	var response releaseResponse
 	err := rl.peers.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded,

@@ -31,23 +31,29 @@ func (re *responder) page(h handler) http.Handler {
 			return
 		}
 		code := re.refusal(err).Code
-		status, topic := http.StatusBadRequest, "bad-request"
+		status := http.StatusBadRequest
+		topic := "bad-request"
 		switch code {
 		case reason.LoginNotPending, reason.LoginExpired, reason.LoginEnded:
 			topic = "ended"
 		case reason.BadOnboardingLink:
-			status, topic = http.StatusForbidden, "bad-link"
+			status = http.StatusForbidden
+			topic = "bad-link"
 		case reason.AppUnproved:
-			status, topic = http.StatusForbidden, "unproved"
+			status = http.StatusForbidden
+			topic = "unproved"
 		case reason.WrongBrowser:
-			status, topic = http.StatusForbidden, "wrong-browser"
+			status = http.StatusForbidden
+			topic = "wrong-browser"
 		case reason.KeyCoolingOff, reason.PersonKeyLimit:
-			status, topic = http.StatusForbidden, "not-allowed"
+			status = http.StatusForbidden
+			topic = "not-allowed"
 		case reason.PortingNotSigned, reason.PortingOutdated, reason.PhoneTaken, reason.NumberNotHeld:
 			topic = "not-ported"
 		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable,
 			reason.WebhookQueueFull:
-			status, topic = http.StatusServiceUnavailable, "unavailable"
+			status = http.StatusServiceUnavailable
+			topic = "unavailable"
 		}
 		message := pages.Message{Topic: topic, Detail: reason.Of(code).Slug}
 		if topic == "ended" {

@@ -51,7 +51,8 @@ func (c *releaseCounts) add(e audittrail.Event, n int, now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if period := now.Truncate(pageLifetime); !period.Equal(c.period) {
-		c.period, c.recorded = period, map[audittrail.Event]int{}
+		c.period = period
+		c.recorded = map[audittrail.Event]int{}
 	}
 	c.recorded[e] += n
 	return c.recorded[e]

@@ -158,7 +158,8 @@ func matches(hash []byte, secret string) bool {
 
 // advance moves the session to a state that lasts until the deadline.
 func (s *session) advance(to state, deadline time.Time) {
-	s.State, s.Deadline = to, deadline
+	s.State = to
+	s.Deadline = deadline
 	if s.purgeAt.Before(deadline) {
 		s.purgeAt = deadline
 	}
@@ -269,7 +270,10 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	if !saved {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	s.version, s.outcome, s.companion, s.effect = s.version+1, nil, nil, nil
+	s.version = s.version + 1
+	s.outcome = nil
+	s.companion = nil
+	s.effect = nil
 	return nil
 }
 

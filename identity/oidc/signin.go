@@ -150,7 +150,8 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	if s.State != stateNew {
 		return p.responder.moveOn(w, r, s)
 	}
-	method, typed := r.PostFormValue("method"), r.PostFormValue("phone")
+	method := r.PostFormValue("method")
+	typed := r.PostFormValue("phone")
 	var number string
 	// Only these count against a number, so only they can use its pass.
 	if method == methodPhone || method == methodLink {
@@ -220,7 +221,8 @@ func (p *signInPages) showConsent(
 	if err != nil || frame.Summary.SignInOnly() {
 		return false, err
 	}
-	if s.Personal = method == methodPasskey; s.Personal {
+	s.Personal = method == methodPasskey
+	if s.Personal {
 		return false, nil
 	}
 	page := consentPage(frame, declinedIn(r, s))

@@ -64,7 +64,8 @@ func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, numb
 		}
 	}
 	if s.Ask.Silent {
-		s.State, s.Refusal = stateDenied, reason.ApprovalRequired
+		s.State = stateDenied
+		s.Refusal = reason.ApprovalRequired
 		return so.conclude(w, r, s)
 	}
 	if number != "" {
@@ -95,7 +96,9 @@ func (so *signOn) reusableBrowser(r *http.Request, s *session) (*session, error)
 
 // reuse approves a new session on the strength of a browser's login, or fails with reason.ApprovalRequired.
 func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
-	ctx, a, last := r.Context(), &s.Ask, b.Local
+	ctx := r.Context()
+	a := &s.Ask
+	last := b.Local
 	if _, err := so.clients.app(s); err != nil {
 		return err
 	}
@@ -123,7 +126,9 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 		return err
 	}
 	s.Local = &approval{KeyID: last.KeyID, ACR: last.ACR, Time: last.Time, ConsentID: d.consentID, Claims: d.claims}
-	s.DID, s.Browser, s.Scopes = who.DID, b.id, grantedScopes(a.Scopes, d.claims)
+	s.DID = who.DID
+	s.Browser = b.id
+	s.Scopes = grantedScopes(a.Scopes, d.claims)
 	s.advance(stateApproved, so.cfg.Now().Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method=session acr="+last.ACR)
 	return nil

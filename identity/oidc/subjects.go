@@ -35,7 +35,8 @@ func (t *subjects) of(ctx context.Context, did string, local bool, seed, clientI
 		if err != nil {
 			return "", err
 		}
-		if sector = app.Sector; app.Operator != t.cfg.Ledger.Operator() {
+		sector = app.Sector
+		if app.Operator != t.cfg.Ledger.Operator() {
 			sector = "operator " + app.Operator
 		}
 	}

@@ -53,7 +53,8 @@ func Switch(ctx context.Context, db *store.DB, vault *secrets.Store, consortium 
 			page, err := store.Collect(ctx, tx, newSession, selectSessions+`did IS NOT NULL ORDER BY did LIMIT 1000`,
 				now().UnixMilli())
 			lq.end(tx, page, false)
-			if more = len(page) > 0; !more {
+			more = len(page) > 0
+			if !more {
 				EndSessions(tx) // No app knows of the remaining ones as a person's login.
 				site.CheckAgain(tx)
 			}

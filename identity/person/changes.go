@@ -118,7 +118,9 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 			if err := s.changes.commit(ctx, steps); err != nil {
 				return nil, err
 			}
-			steps, touched, i = nil, map[string]bool{}, i-1
+			steps = nil
+			touched = map[string]bool{}
+			i = i - 1
 		} else if err != nil {
 			results[i] = Enrolled{DID: st.result.DID, Err: err}
 		} else if !st.result.Existing {
@@ -226,7 +228,8 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 		return reason.New(reason.BadPersonData, phoneForm)
 	}
 	next := st.old.Record
-	next.Phone, next.Claims = cmp.Or(st.NewPhone, next.Phone), mergeClaims(st.old.Claims, st.Claims)
+	next.Phone = cmp.Or(st.NewPhone, next.Phone)
+	next.Claims = mergeClaims(st.old.Claims, st.Claims)
 	if err := checkClaims(next.Claims); err != nil {
 		return err
 	}
@@ -247,11 +250,15 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 	// A person with the replaced card must no longer pass for the holder of the number's SIM.
 	for _, k := range st.old.Keys {
 		if st.Event == SIMChange && k.Kind == login.Card && k.AddedAt.Unix() < st.Date.Unix() {
-			next.Keys, next.KeyChangedAt, next.HadKey, next.Link = without(next.Keys, k.ID()), a.cfg.now(), true, nil
+			next.Keys = without(next.Keys, k.ID())
+			next.KeyChangedAt = a.cfg.now()
+			next.HadKey = true
+			next.Link = nil
 			st.dropped = append(st.dropped, k.ID())
 		}
 	}
-	if st.next = next; st.dropped != nil {
+	st.next = next
+	if st.dropped != nil {
 		st.notices, err = a.notifier.noticesOf(ctx, st.old, &next)
 	}
 	return err
@@ -279,9 +286,11 @@ func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 			} else if err = a.stageChange(ctx, tx, st); st.commitment != nil {
 				call := personCall("update", idOf(st.old.DID))
 				call.Arguments["version"], call.Arguments["commitment"] = st.next.Version, st.commitment
-				calls, callers = append(calls, call), append(callers, st)
+				calls = append(calls, call)
+				callers = append(callers, st)
 			}
-			if list = append(list, more...); err != nil {
+			list = append(list, more...)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -299,7 +308,8 @@ func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 			return fmt.Errorf("publishing the commitments: %w", err)
 		}
 		for i, st := range callers {
-			if st.result.Err = refusals[i]; registry.Refused(refusals[i], refusedChanged) {
+			st.result.Err = refusals[i]
+			if registry.Refused(refusals[i], refusedChanged) {
 				st.result.Err = reason.New(reason.PersonChanged, "")
 			}
 			a.notifier.settle(ctx, st.notices, st.result.Err)
@@ -338,7 +348,9 @@ func (st *step) fields() []string {
 // stageChange records the intent of a step, and stores its record unless that equals the old one.
 func (a *changeApplier) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
 	fields := st.fields()
-	if st.result.Fields, st.result.Existing = fields, len(fields) == 0; st.result.Existing {
+	st.result.Fields = fields
+	st.result.Existing = len(fields) == 0
+	if st.result.Existing {
 		return nil
 	}
 	a.cfg.Trail.Record(tx, intent(st.old.DID, st.Action(), fields))

@@ -123,7 +123,8 @@ func (c *CSVReader) Read() (Row, error) {
 
 // classify makes a row a change or an enrolment, and checks that it has only the columns of that kind.
 func (row *Row) classify(c Change, base64OK bool) error {
-	hasCard, hasKey := row.Card != "", row.SPKI != nil
+	hasCard := row.Card != ""
+	hasKey := row.SPKI != nil
 	switch enrol := c.Event == "" || c.Event == "enrol"; {
 	case !enrol && (hasCard || hasKey || !row.SIMChangedAt.IsZero()), enrol && c.NewPhone+c.To != "":
 		return reason.New(reason.BadPersonData,

@@ -126,7 +126,8 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 			return nil, fmt.Errorf("publishing the commitments: %w", err)
 		}
 		for j, i := range callers {
-			if results[i].Existing = registry.Refused(refusals[j], refusedIDTaken); !results[i].Existing {
+			results[i].Existing = registry.Refused(refusals[j], refusedIDTaken)
+			if !results[i].Existing {
 				results[i].Err = refusals[j]
 			}
 		}
@@ -170,7 +171,8 @@ func (s *Service) stage(
 			if commitment != nil {
 				call := personCall("enrol", idOf(results[i].DID))
 				call.Arguments["commitment"] = commitment
-				calls, callers = append(calls, call), append(callers, i)
+				calls = append(calls, call)
+				callers = append(callers, i)
 			}
 		}
 		return nil
@@ -188,7 +190,8 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		}
 	}
 	var eraseAt int64
-	fresh, unique := s.cfg.did(login.NewID()), "phone"
+	fresh := s.cfg.did(login.NewID())
+	unique := "phone"
 	if r.ID != "" {
 		unique = "local_id"
 	}
@@ -221,7 +224,8 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	}
 	if is(err, reason.PersonKeyTaken) {
-		if result.Err = err; result.DID == fresh {
+		result.Err = err
+		if result.DID == fresh {
 			result.DID = ""
 		}
 		_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, fresh)
@@ -287,7 +291,8 @@ func storeRecord(ctx context.Context, tx *store.Tx, did string, r Record) ([]byt
 func indexKey(ctx context.Context, tx *store.Tx, did, keyID string, passkey *Passkey) error {
 	var credentialID, credential any
 	if passkey != nil {
-		credentialID, credential = passkey.CredentialID, passkey.Credential
+		credentialID = passkey.CredentialID
+		credential = passkey.Credential
 	}
 	inserted, err := store.Changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential)
 		VALUES ($1, $2, $3, $4)

@@ -36,7 +36,8 @@ type Filter struct {
 
 // List returns at most limit subscribers whose DIDs follow after, in order.
 func (s *Service) List(ctx context.Context, f Filter, after string, limit int) ([]Summary, error) {
-	where, args := `did > $1`, []any{after, limit}
+	where := `did > $1`
+	args := []any{after, limit}
 	if f.Erasing {
 		where += ` AND erase_at > 0`
 	}
@@ -74,7 +75,8 @@ func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]S
 		FROM persons p WHERE `+where, args...)
 	for i, p := range list {
 		slices.Sort(p.Groups)
-		if list[i].EraseAt = p.EraseAt.UTC(); p.EraseAt.UnixMilli() == 0 {
+		list[i].EraseAt = p.EraseAt.UTC()
+		if p.EraseAt.UnixMilli() == 0 {
 			list[i].EraseAt = time.Time{}
 		}
 	}

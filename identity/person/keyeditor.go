@@ -103,7 +103,8 @@ func (ke *keyEditor) edit(ctx context.Context, p *Person, keyID, action string, 
 	if key == nil {
 		return reason.New(reason.UnknownPersonKey, "")
 	}
-	if change(key); key.Name == p.Key(keyID).Name && key.Removal == p.Key(keyID).Removal {
+	change(key)
+	if key.Name == p.Key(keyID).Name && key.Removal == p.Key(keyID).Removal {
 		return nil
 	}
 	_, err := ke.publish(ctx, p, next, action)
@@ -113,7 +114,9 @@ func (ke *keyEditor) edit(ctx context.Context, p *Person, keyID, action string, 
 // replace publishes a person's record with other keys and without a link.
 func (ke *keyEditor) replace(ctx context.Context, p *Person, keys []Key, action string) (*Person, error) {
 	next := p.Record
-	next.Keys, next.KeyChangedAt, next.Link = keys, ke.cfg.now(), nil
+	next.Keys = keys
+	next.KeyChangedAt = ke.cfg.now()
+	next.Link = nil
 	return ke.publish(ctx, p, next, action)
 }
 

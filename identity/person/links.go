@@ -42,7 +42,8 @@ func (s *Service) NewLink(ctx context.Context, did string) (token string, expire
 		return "", expires, reason.New(reason.PersonKeyLimit, "remove a key first")
 	}
 	token = idOf(did) + "-" + rand.Text()
-	hash, next := sha256.Sum256([]byte(token)), p.Record
+	hash := sha256.Sum256([]byte(token))
+	next := p.Record
 	next.Link = &Link{Hash: hash[:], Expires: s.cfg.now().Add(LinkLifetime), Suspended: p.Status != login.Active}
 	if _, err := s.keys.publish(ctx, p, next, "key.invite"); err != nil {
 		return "", expires, err

@@ -79,10 +79,13 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	if p.Phone == "" {
 		return Key{}, reason.New(reason.NumberNotHeld, "a person without a number cannot port")
 	}
-	kind, message, signature := login.Card, r.Message(), r.Signature
+	kind := login.Card
+	message := r.Message()
+	signature := r.Signature
 	if r.NewPasskey != nil {
-		kind, message, signature = login.Passkey, login.EndorsementMessage(r.DID, r.Version, *r.NewPasskey),
-			r.Endorsement
+		kind = login.Passkey
+		message = login.EndorsementMessage(r.DID, r.Version, *r.NewPasskey)
+		signature = r.Endorsement
 	}
 	by, err := p.match(r.Key)
 	switch {

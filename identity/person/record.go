@@ -103,7 +103,8 @@ func deriver(salt []byte) func(slot int, data []byte) []byte {
 
 // digests returns what login.Commit takes. The last digest covers the whole encoded body.
 func (b *body) digests(did string, encoded []byte) [][]byte {
-	digests, derive := make([][]byte, 0, login.MaxKeys+1), deriver(b.Salt)
+	digests := make([][]byte, 0, login.MaxKeys+1)
+	derive := deriver(b.Salt)
 	for slot := range login.MaxKeys {
 		digest := derive(slot, nil)
 		if slot < len(b.Keys) {

@@ -105,7 +105,8 @@ func (s *Service) copyPage(
 	var waiting []*personCopy
 	for i := range page {
 		m := &page[i]
-		switch m.old, err = s.records.read(ctx, m.did); {
+		m.old, err = s.records.read(ctx, m.did)
+		switch {
 		case err == nil:
 			waiting = append(waiting, m)
 		case is(err, reason.UnknownPerson), is(err, reason.RecordMismatch):
@@ -141,7 +142,8 @@ func publishCopies(ctx context.Context, to *recordReader, list []*personCopy) (a
 		}
 		enrol := personCall("enrol", m.id())
 		enrol.Arguments["commitment"] = m.commitment
-		if calls = append(calls, enrol); m.old.Status != login.Active {
+		calls = append(calls, enrol)
+		if m.old.Status != login.Active {
 			calls = append(calls, personCall("suspend", m.id()))
 		}
 	}
@@ -150,9 +152,12 @@ func publishCopies(ctx context.Context, to *recordReader, list []*personCopy) (a
 		return nil, fmt.Errorf("publishing the commitments: %w", err)
 	}
 	for _, m := range list {
-		enrolled, suspended := refusals[0], error(nil)
-		if refusals = refusals[1:]; m.old.Status != login.Active {
-			suspended, refusals = refusals[0], refusals[1:]
+		enrolled := refusals[0]
+		suspended := error(nil)
+		refusals = refusals[1:]
+		if m.old.Status != login.Active {
+			suspended = refusals[0]
+			refusals = refusals[1:]
 		}
 		if registry.Refused(enrolled, refusedIDTaken) {
 			var entry *login.PersonEntry

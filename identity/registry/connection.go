@@ -122,7 +122,8 @@ func (c *Connection) get(contract, key string) (index uint64, value []byte, err 
 	err = c.cfg.Mirror.Read(func(s *mirror.State) error {
 		stored, err := c.record(s, record.ContractKey(contract, []byte(key)))
 		if len(stored) > 8 {
-			index, value = binary.BigEndian.Uint64(stored), slices.Clone(stored[8:])
+			index = binary.BigEndian.Uint64(stored)
+			value = slices.Clone(stored[8:])
 		}
 		return err
 	})
@@ -133,7 +134,8 @@ func (c *Connection) get(contract, key string) (index uint64, value []byte, err 
 func (c *Connection) record(s *mirror.State, key []byte) ([]byte, error) {
 	c.mu.Lock()
 	if c.state != s || len(c.cached) >= maxCached {
-		c.state, c.cached = s, map[string][]byte{}
+		c.state = s
+		c.cached = map[string][]byte{}
 	}
 	cached := c.cached
 	stored, ok := cached[string(key)]
@@ -191,7 +193,8 @@ func (c *Connection) Call(ctx context.Context, calls ...Call) ([]error, error) {
 			return nil, err
 		}
 		for _, r := range results {
-			refusals, size = append(refusals, r.Err()), max(size, r.LogIndex+1)
+			refusals = append(refusals, r.Err())
+			size = max(size, r.LogIndex+1)
 		}
 	}
 	if slices.ContainsFunc(refusals, func(err error) bool { return err != nil }) {

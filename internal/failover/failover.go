@@ -131,7 +131,8 @@ func Ask[T any](
 	ctx context.Context, n *Nodes, extra time.Duration, ask func(ctx context.Context, node int) (T, error),
 ) iter.Seq[Answer[T]] {
 	return func(yield func(Answer[T]) bool) {
-		count, first := n.Count(), n.First()
+		count := n.Count()
+		first := n.First()
 		if count == 1 {
 			v, err := ask(ctx, 0)
 			yield(Answer[T]{0, v, err, true})
@@ -146,7 +147,8 @@ func Ask[T any](
 			var timeout <-chan time.Time
 			if asked < count {
 				node := (first + asked) % count
-				asked, r.open[node] = asked+1, time.Now()
+				asked = asked + 1
+				r.open[node] = time.Now()
 				go func() {
 					v, err := ask(asking, node)
 					answers <- Answer[T]{Node: node, Value: v, Err: err}
@@ -159,7 +161,8 @@ func Ask[T any](
 			select {
 			case a := <-answers:
 				r.close(a.Node, a.Err)
-				if a.Alone = len(r.open) == 0; !yield(a) {
+				a.Alone = len(r.open) == 0
+				if !yield(a) {
 					return
 				}
 			case <-timeout:

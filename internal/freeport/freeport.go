@@ -31,7 +31,8 @@ func Find(n int) (addresses []string, err error) {
 // Range returns the first of n consecutive ports that are currently free on the loopback interface.
 func Range(n int) (first int, err error) {
 	for range 100 {
-		first, err = lowest+rand.IntN(end-lowest-n), nil
+		first = lowest + rand.IntN(end-lowest-n)
+		err = nil
 		for port := first; err == nil && port < first+n; port++ {
 			err = claim(port)
 		}

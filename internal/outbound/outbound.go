@@ -50,7 +50,8 @@ func New(cfg Config) *http.Client {
 	if cfg.Dial != nil {
 		t.DialContext = cfg.Dial
 	} else if cfg.Policy.Proxy != "" { // The user chose the proxy, so it may have any address.
-		t.DialContext, t.Proxy = (&net.Dialer{Timeout: 10 * time.Second}).DialContext, cfg.Policy.proxyFor
+		t.DialContext = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
+		t.Proxy = cfg.Policy.proxyFor
 	}
 	return WithoutRedirects(&http.Client{
 		Transport:     t,

@@ -60,7 +60,8 @@ func contains(list []netip.Prefix, a netip.Addr) bool {
 
 // check returns reason.AddressRefused unless connections may go to the address.
 func (p Policy) check(a netip.Addr) error {
-	if a = a.WithZone("").Unmap(); nat64.Contains(a) {
+	a = a.WithZone("").Unmap()
+	if nat64.Contains(a) {
 		a = netip.AddrFrom4([4]byte(a.AsSlice()[12:]))
 	}
 	alone := netip.PrefixFrom(a, a.BitLen())

@@ -27,7 +27,8 @@ func Admit(p *share.Slots, w http.ResponseWriter, r *http.Request) (leave func()
 		end(errEvicted)
 		// The write deadline comes first. A failed read, including net/http's background read, cancels the context of
 		// all later requests on the connection, so the connection must be unusable by then.
-		c, now := http.NewResponseController(w), time.Now()
+		c := http.NewResponseController(w)
+		now := time.Now()
 		// Net/http's connections always support deadlines.
 		_ = errors.Join(c.SetWriteDeadline(now.Add(grace)), c.SetReadDeadline(now.Add(2*grace)))
 	})

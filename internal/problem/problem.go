@@ -66,7 +66,8 @@ func Write(w http.ResponseWriter, e *reason.Error) { WriteField(w, e, "") }
 
 // WriteField is like [Write], and names the field of the request that is at fault.
 func WriteField(w http.ResponseWriter, e *reason.Error, field string) {
-	r, status := reason.Of(e.Code), Status(e.Code)
+	r := reason.Of(e.Code)
+	status := Status(e.Code)
 	h := w.Header()
 	h.Set("Content-Type", ContentType)
 	h.Set("Cache-Control", "no-store")

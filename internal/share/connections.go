@@ -80,7 +80,8 @@ func mostIdle(list []*Connection) *Connection {
 	best, since := list[0], list[0].idle.Load()
 	for _, c := range list[1:] {
 		if idle := c.idle.Load(); idle < since {
-			best, since = c, idle
+			best = c
+			since = idle
 		}
 	}
 	return best
@@ -151,14 +152,16 @@ func (h *holdings) remove(c *Connection) {
 	site := siteOf(c.client)
 	s := h.sites[site]
 	at := slices.Index(s.clients[c.client], c)
-	if s.clients[c.client] = slices.Delete(s.clients[c.client], at, at+1); len(s.clients[c.client]) == 0 {
+	s.clients[c.client] = slices.Delete(s.clients[c.client], at, at+1)
+	if len(s.clients[c.client]) == 0 {
 		delete(s.clients, c.client)
 	}
 	s.oldest = math.MaxUint64
 	for _, list := range s.clients {
 		s.oldest = min(s.oldest, list[0].opened)
 	}
-	if s.size--; s.size == 0 {
+	s.size--
+	if s.size == 0 {
 		delete(h.sites, site)
 	}
 	h.size--

@@ -44,7 +44,8 @@ func Client(remote string) string {
 
 // ClientAt returns the client identifier for an IP address.
 func ClientAt(ip netip.Addr) string {
-	if ip = ip.Unmap().WithZone(""); ip.Is6() {
+	ip = ip.Unmap().WithZone("")
+	if ip.Is6() {
 		return netip.PrefixFrom(ip, IPv6Bits).Masked().String()
 	}
 	return ip.String()
@@ -97,7 +98,8 @@ func NewDividedSlots(total, parts int) *Slots { return NewSlots(total, total/par
 // WithEviction configures Occupy and returns p. When all slots are in use, Occupy waits for up to wait, and may evict a
 // request that has held its slot for longer than patience. A patience of zero disables eviction.
 func (p *Slots) WithEviction(patience, wait time.Duration) *Slots {
-	p.patience, p.wait = patience, wait
+	p.patience = patience
+	p.wait = wait
 	return p
 }
 
@@ -157,7 +159,8 @@ func (p *Slots) Occupy(ctx context.Context, client string, end func()) (leave fu
 
 // take grants x a slot, and evicts another request if necessary. The caller must hold p.mu.
 func (p *Slots) take(x *slot) error {
-	has, now := len(p.by[x.client]), time.Now()
+	has := len(p.by[x.client])
+	now := time.Now()
 	waits := 0
 	for _, y := range p.waiting {
 		if y.client == x.client {
@@ -246,11 +249,13 @@ func (p *Slots) leave(x *slot) {
 // remove records that x no longer holds a slot. The caller must hold p.mu.
 func (p *Slots) remove(x *slot) {
 	p.taken--
-	if p.sites[x.site]--; p.sites[x.site] == 0 {
+	p.sites[x.site]--
+	if p.sites[x.site] == 0 {
 		delete(p.sites, x.site)
 	}
 	held := p.by[x.client]
-	if held = slices.DeleteFunc(held, func(y *slot) bool { return y == x }); len(held) == 0 {
+	held = slices.DeleteFunc(held, func(y *slot) bool { return y == x })
+	if len(held) == 0 {
 		delete(p.by, x.client)
 		return
 	}

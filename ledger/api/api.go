@@ -321,7 +321,9 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	if len(after) == 0 {
 		after = nil // start at the first record, whose key may be empty
 	}
-	out, size, placed := wire.Records{Records: []wire.Record{}}, 0, false
+	out := wire.Records{Records: []wire.Record{}}
+	size := 0
+	placed := false
 	for rec, err := range a.cfg.Reader.Records(r.Context(), record.Kind(kind[0]), prefix, after) {
 		if err == nil {
 			err = r.Context().Err()
@@ -333,7 +335,8 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 			out.More = true
 			break
 		}
-		if size += len(rec.Key) + len(rec.Value); size > largePage && !placed {
+		size += len(rec.Key) + len(rec.Value)
+		if size > largePage && !placed {
 			leave, err := problem.Admit(a.slots.batches, w, r)
 			if err != nil {
 				return err

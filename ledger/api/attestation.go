@@ -28,7 +28,8 @@ func (a *api) attest(next http.Handler) http.Handler {
 			problem.Refuse(w, r, a.refusal(r, err))
 			return
 		}
-		request, held := sha256.New(), &heldResponse{ResponseWriter: w, status: http.StatusOK}
+		request := sha256.New()
+		held := &heldResponse{ResponseWriter: w, status: http.StatusOK}
 		r.Body = io.NopCloser(io.TeeReader(r.Body, request))
 		next.ServeHTTP(held, r)
 		if held.status == http.StatusOK || held.status == http.StatusNotFound {

@@ -63,7 +63,8 @@ func (a *api) logIndexes(w http.ResponseWriter, r *http.Request, limit int) (q w
 type responseSize struct{ size int }
 
 func (s *responseSize) add(p []byte) (string, error) {
-	if s.size += len(p); s.size > wire.MaxProofBytes {
+	s.size += len(p)
+	if s.size > wire.MaxProofBytes {
 		return "", reason.New(reason.TooLarge, "the proofs exceed %d bytes; request fewer entries", wire.MaxProofBytes)
 	}
 	return string(p), nil
@@ -125,7 +126,8 @@ func (a *api) statuses(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		at := len(out.Proofs)
-		out.Proofs, out.Of = append(out.Proofs, text), append(out.Of, at)
+		out.Proofs = append(out.Proofs, text)
+		out.Of = append(out.Of, at)
 		if n, ok := parseSharedProof(s, at); ok {
 			shared[index/ledger.ChunkEntries] = n
 		}

@@ -207,7 +207,8 @@ func (x historyReader) grants(out *wire.CertificateHistory, p *wire.Publication)
 			if err != nil {
 				return err
 			}
-			out.Grants, listed[index] = append(out.Grants, proved), true
+			out.Grants = append(out.Grants, proved)
+			listed[index] = true
 		}
 	}
 	return nil

@@ -96,7 +96,8 @@ func readCommand(w http.ResponseWriter, r *http.Request) (*wire.Command, error) 
 	if err != nil {
 		return nil, err
 	}
-	c, d := new(wire.Command), json.NewDecoder(bytes.NewReader(text))
+	c := new(wire.Command)
+	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(c); err != nil {
 		return nil, reason.New(reason.BadRequest, "%.200v", err)

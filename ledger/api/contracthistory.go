@@ -52,7 +52,8 @@ func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 func (a *api) keyHistory(
 	ctx context.Context, out *wire.ContractHistory, name, key string, from uint64, limit int,
 ) (err error) {
-	if out.Next = from; from == 0 {
+	out.Next = from
+	if from == 0 {
 		if out.Next, err = a.currentWrite(ctx, name, key); err != nil {
 			return err
 		}
@@ -65,7 +66,9 @@ func (a *api) keyHistory(
 		if e.Write == nil || e.Write.Contract != name || e.Write.Key != key {
 			return reason.New(reason.BadRequest, "entry %d is not a write to this key", out.Next)
 		}
-		out.Entries, out.Next, size = append(out.Entries, e), e.Write.Previous, size+len(e.Entry)
+		out.Entries = append(out.Entries, e)
+		out.Next = e.Write.Previous
+		size = size + len(e.Entry)
 	}
 	return nil
 }
@@ -87,7 +90,8 @@ func (a *api) businessHistory(
 		if err != nil {
 			return err
 		}
-		out.Entries, size = append(out.Entries, e), size+len(e.Entry)
+		out.Entries = append(out.Entries, e)
+		size = size + len(e.Entry)
 	}
 	return nil
 }
@@ -102,7 +106,8 @@ func (a *api) indexedCalls(ctx context.Context, prefix []byte, from uint64, limi
 		if len(rec.Key) != len(prefix)+8 {
 			return nil, record.ErrBadRecord
 		}
-		if indexes = append(indexes, binary.BigEndian.Uint64(rec.Key[len(prefix):])); len(indexes) == limit {
+		indexes = append(indexes, binary.BigEndian.Uint64(rec.Key[len(prefix):]))
+		if len(indexes) == limit {
 			break
 		}
 	}
@@ -120,7 +125,8 @@ func (a *api) contractEvents(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if r.Method == http.MethodHead {
-		q.stream, q.wait = false, 0
+		q.stream = false
+		q.wait = 0
 	}
 	leave, err := problem.Admit(a.slots.followers, w, r)
 	if err != nil {
@@ -171,7 +177,8 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, f *feed, name
 func (a *api) awaitEvents(
 	ctx context.Context, f *feed, name string, from uint64, wait time.Duration,
 ) (*wire.ContractEvents, error) {
-	page, enough := &wire.ContractEvents{Calls: []wire.Event{}, Next: from}, time.After(wait)
+	page := &wire.ContractEvents{Calls: []wire.Event{}, Next: from}
+	enough := time.After(wait)
 	for {
 		_, changed, err := f.head(ctx)
 		if err != nil {
@@ -186,7 +193,9 @@ func (a *api) awaitEvents(
 			if err != nil {
 				return nil, err
 			}
-			page.Calls, page.Next, size = append(page.Calls, call), call.LogIndex+1, size+len(call.Entry)
+			page.Calls = append(page.Calls, call)
+			page.Next = call.LogIndex + 1
+			size = size + len(call.Entry)
 		}
 		if len(indexes) > 0 {
 			return page, nil

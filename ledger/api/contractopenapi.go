@@ -22,9 +22,12 @@ func (a *api) contractOpenAPI(w http.ResponseWriter, r *http.Request) error {
 
 // contractDescription returns the OpenAPI 3.1 description of one contract's routes.
 func contractDescription(channel string, c *record.Contract, d *contract.Declaration) object {
-	text, integer, anything := object{"type": "string"}, object{"type": "integer"}, object{}
+	text := object{"type": "string"}
+	integer := object{"type": "integer"}
+	anything := object{}
 	entries := object{"type": "array", "items": object{"type": "object"}}
-	key, from := urlParameter("key", text, true), urlParameter("from", integer, false)
+	key := urlParameter("key", text, true)
+	from := urlParameter("from", integer, false)
 	paths := object{
 		"/value": object{
 			"get": describeRoute("value", "The current value of a key, with its proofs.",
@@ -75,7 +78,8 @@ func contractDescription(channel string, c *record.Contract, d *contract.Declara
 
 // commandSchema describes a Command for one function.
 func commandSchema(f contract.Function) object {
-	text, binary := object{"type": "string"}, object{"type": "string", "contentEncoding": "base64"}
+	text := object{"type": "string"}
+	binary := object{"type": "string", "contentEncoding": "base64"}
 	schema := recordSchema(object{
 		"arguments":    typeSchema(contract.Type{Kind: "record", Fields: f.Arguments}),
 		"business":     text,
@@ -130,9 +134,11 @@ func typeSchema(t contract.Type) object {
 		}
 		return object{"type": "array", "items": typeSchema(*t.Elem)}
 	case "record":
-		properties, required := object{}, []string{}
+		properties := object{}
+		required := []string{}
 		for _, f := range t.Fields {
-			if properties[f.Name] = typeSchema(f.Type); !f.Optional {
+			properties[f.Name] = typeSchema(f.Type)
+			if !f.Optional {
 				required = append(required, f.Name)
 			}
 		}

@@ -113,7 +113,8 @@ func (a *api) showContract(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out := describeContract(c)
-	out.Declaration, out.Source = d, string(source)
+	out.Declaration = d
+	out.Source = string(source)
 	return writeJSON(w, out)
 }
 

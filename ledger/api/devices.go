@@ -24,7 +24,8 @@ func (a *api) devices(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer leave()
-	x, out := deviceProver{ctx: r.Context(), reader: a.cfg.Reader}, wire.Devices{}
+	x := deviceProver{ctx: r.Context(), reader: a.cfg.Reader}
+	out := wire.Devices{}
 	for _, s := range q.IDs {
 		id, err := ledger.ParseHash(s)
 		if err != nil {

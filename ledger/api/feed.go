@@ -115,7 +115,8 @@ func (f *feed) serve(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if r.Method == http.MethodHead {
-		q.stream, q.wait = false, 0
+		q.stream = false
+		q.wait = 0
 	}
 	leave, err := problem.Admit(f.slots, w, r)
 	if err != nil {

@@ -235,7 +235,8 @@ func (x historyReader) statusHistory(
 		indexes = append(indexes, slices.DeleteFunc(revocations, func(at uint64) bool { return at >= before })...)
 		slices.Sort(indexes)
 		if extra := len(indexes) - most; extra > 0 {
-			indexes, more = indexes[extra:], true
+			indexes = indexes[extra:]
+			more = true
 		}
 	}
 	out.MoreChanges = more
@@ -243,7 +244,8 @@ func (x historyReader) statusHistory(
 		return out, err
 	}
 	s, err := x.reader.Status(x.ctx, index)
-	out.Status, out.StatusProof = s.Status.String(), string(s.Proof)
+	out.Status = s.Status.String()
+	out.StatusProof = string(s.Proof)
 	return out, err
 }
 

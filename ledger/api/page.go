@@ -115,7 +115,8 @@ func (p *pages) build(ctx context.Context, from uint64, h ledger.Head, bare bool
 			if err != nil {
 				return wire.Events{}, err
 			}
-			out.Events, size = append(out.Events, line), size+len(e)
+			out.Events = append(out.Events, line)
+			size = size + len(e)
 			out.Next++
 		}
 	}

@@ -45,7 +45,8 @@ func (a *api) proposals(w http.ResponseWriter, r *http.Request) error {
 			return fmt.Errorf("reading proposal %d: %w", index, err)
 		}
 		if len(out.Proposals) == maxProposals {
-			out.Proposals, out.More = out.Proposals[1:], true
+			out.Proposals = out.Proposals[1:]
+			out.More = true
 		}
 		out.Proposals = append(out.Proposals, wire.DescribeProposal(index, &p))
 	}

@@ -53,7 +53,8 @@ func (x historyReader) refusals(out *wire.CertificateHistory, der []byte, cert *
 		return cmp.Or(cmp.Compare(a.tx, b.tx), cmp.Compare(a.position, b.position))
 	})
 	if extra := len(found) - maxRefusals; extra > 0 {
-		found, out.MoreRefusals = found[extra:], true
+		found = found[extra:]
+		out.MoreRefusals = true
 	}
 	for _, f := range found {
 		proved, err := x.prove(f.tx)

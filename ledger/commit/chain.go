@@ -43,7 +43,8 @@ func (ch *chain) waiting() int { return len(ch.pending) + len(ch.ordered) }
 
 // enterLog makes a log the open log.
 func (ch *chain) enterLog(log uint64, origin string) {
-	ch.log, ch.origin = log, origin
+	ch.log = log
+	ch.origin = origin
 	clear(ch.committees)
 }
 
@@ -66,7 +67,8 @@ func (ch *chain) states() []*state.State {
 // settle makes the pending blocks up to a height final.
 func (ch *chain) settle(height uint64) {
 	for len(ch.pending) > 0 && ch.pending[0].Block.Header.Height <= height {
-		if ch.settled = append(ch.settled, ch.checkpoint(ch.final)); len(ch.settled) > maxSettled {
+		ch.settled = append(ch.settled, ch.checkpoint(ch.final))
+		if len(ch.settled) > maxSettled {
 			ch.settled = ch.settled[1:]
 		}
 		ch.final = ch.pending[0].State

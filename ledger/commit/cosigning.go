@@ -22,7 +22,10 @@ type cosigning struct {
 }
 
 // enterLog discards the cosignatures of earlier logs.
-func (co *cosigning) enterLog() { co.pool, co.handovers = newCosignatures(), nil }
+func (co *cosigning) enterLog() {
+	co.pool = newCosignatures()
+	co.handovers = nil
+}
 
 // countOwn counts this member's own cosignature, which must already be durable.
 func (co *cosigning) countOwn(s Signed) {

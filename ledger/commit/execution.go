@@ -44,7 +44,8 @@ func (m *Machine) followQuorum(again bool) ([]Output, error) {
 		return nil, nil
 	}
 	var path []*ledger.Block
-	height, hash := to.Height, to.Header
+	height := to.Height
+	hash := to.Header
 	for {
 		if at := m.chain.stateIndex(height, hash); at >= 0 {
 			if len(path) == 0 {
@@ -69,13 +70,15 @@ func (m *Machine) followQuorum(again bool) ([]Output, error) {
 			return []Output{FetchBlock{Height: height, Header: hash}}, nil
 		}
 		path = append(path, b)
-		height, hash = height-1, b.Header.Previous
+		height = height - 1
+		hash = b.Header.Previous
 	}
 }
 
 // replacePending drops the pending blocks from index from on, and executes the blocks of path instead.
 func (m *Machine) replacePending(from int, path []*ledger.Block) ([]Output, error) {
-	out, execute := m.dropPending(from), m.execute
+	out := m.dropPending(from)
+	execute := m.execute
 	if m.startTarget != nil {
 		execute = m.executeAnyLog // the new log may have skipped the log that is open here
 	}

@@ -100,7 +100,8 @@ func (m *Machine) finalise(now ledger.Millis) []Output {
 			Checkpoint: m.chain.checkpoint(p.State),
 			Cosigners:  m.cosigning.pool.cosigners(size, e.all()),
 		}
-		m.persisting, m.persists = true, finality{m.chain.log, f.Cosigners}
+		m.persisting = true
+		m.persists = finality{m.chain.log, f.Cosigners}
 		return []Output{f}
 	}
 	return nil

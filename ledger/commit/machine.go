@@ -155,7 +155,8 @@ func assemble(cfg Config, ch *chain) *Machine {
 
 // restore loads what the driver stored and what the previous machine saw. The members are those of the final state.
 func (m *Machine) restore(members *ledger.MemberSet) {
-	cfg, log := &m.cfg, m.chain.log
+	cfg := &m.cfg
+	log := m.chain.log
 	maps.Copy(m.cosigning.cosignedAt, cfg.Seen.cosignedAt)
 	cp := m.chain.checkpoint(cfg.Final)
 	var cosigners []tlog.Signature
@@ -247,7 +248,8 @@ func (m *Machine) Trace(cosigner string) (tlog.Checkpoint, tlog.Signature, bool)
 	known := false
 	for key, v := range m.cosigning.pool.newest { // includes the member's old keys
 		if key.name == cosigner && (!known || v.Size > newest.Size || v.Size == newest.Size && v.time > newest.time) {
-			newest, known = v, true
+			newest = v
+			known = true
 		}
 	}
 	return newest.Checkpoint, newest.sig, known

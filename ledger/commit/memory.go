@@ -42,12 +42,14 @@ func (sm *signerMemory) promised() Promises {
 	next := sm.promises
 	next.Votes = sm.ownVotes()
 	if next.Log < sm.chain.log {
-		next.Log, next.Opening = sm.chain.log, nil
+		next.Log = sm.chain.log
+		next.Opening = nil
 	} else if next.Log > sm.chain.log {
 		next.Votes = nil
 	}
 	if next.Sealed < sm.chain.log {
-		next.Sealed, next.Position = sm.chain.log, nil
+		next.Sealed = sm.chain.log
+		next.Position = nil
 	}
 	return next
 }

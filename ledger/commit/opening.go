@@ -117,7 +117,8 @@ func (m *Machine) processOpenings() (out []Output) {
 				continue
 			}
 			// Ignore votes by replaced keys and former members, so that they do not invalidate the certificate.
-			if cert = cert.Among(e.now.set, e.next.set); cert.Check(channel, e.now.set, e.next.set) == nil {
+			cert = cert.Among(e.now.set, e.next.set)
+			if cert.Check(channel, e.now.set, e.next.set) == nil {
 				return m.open(&ledger.OpeningMessage{Opening: p.Opening, Certificate: cert, Decoded: p.Decoded}, at)
 			}
 		}
@@ -129,7 +130,8 @@ func (m *Machine) processOpenings() (out []Output) {
 // because it may have to abandon blocks that it executed or cosigned there.
 func (m *Machine) moveToStart(start ledger.Position, log uint64) {
 	if m.startTarget == nil && start.Height > m.chain.finalHeight() && start.Height <= m.chain.finalHeight()+maxAhead {
-		m.startTarget, m.memory.closed = &start, max(m.memory.closed, log)
+		m.startTarget = &start
+		m.memory.closed = max(m.memory.closed, log)
 	}
 }
 
@@ -182,7 +184,8 @@ func (m *Machine) enter(p *ledger.OpeningMessage) {
 	m.cosigning.enterLog()
 	m.seals.enterLog()
 	m.certs.keep(p.Certificate)
-	m.certs.hint, m.startTarget = nil, nil
+	m.certs.hint = nil
+	m.startTarget = nil
 	m.stuck = stallTimers{ticked: m.stuck.ticked}
 	for log := range m.proposals {
 		if log <= m.chain.log {

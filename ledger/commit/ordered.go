@@ -82,7 +82,8 @@ func (m *Machine) hasQuorumVotes(b *ledger.Block) bool {
 // Overtaken reports whether more than f members, and so at least one honest member, have cosigned a larger tree than
 // this member has executed.
 func (m *Machine) Overtaken() bool {
-	e, ahead := m.chain.electors(m.Head()).next, 0
+	e := m.chain.electors(m.Head()).next
+	ahead := 0
 	for _, x := range e.members {
 		if m.cosigning.pool.newest[x.voter].Size > m.Head().Size() {
 			ahead++

@@ -107,7 +107,8 @@ func (m *Machine) resend(now ledger.Millis) (out []Output) {
 	fresh := m.chain.opened != nil && m.chain.final.Channel().Log < m.chain.log
 	if fresh && (now < m.openingSentAt || now >= m.openingSentAt+m.cfg.RenewInterval) {
 		// Until a log's first block is final, only the members that opened the log have its opening.
-		m.openingSentAt, m.peerBehind = now, true
+		m.openingSentAt = now
+		m.peerBehind = true
 	}
 	if m.peerBehind && m.chain.opened != nil {
 		out = append(out, SendOpening{Message: m.chain.opened})

@@ -32,7 +32,8 @@ func (m *Machine) onTick(in Tick, now ledger.Millis) {
 	if m.stuck.ticked == 0 {
 		passed = 0
 	}
-	m.stuck.ticked, m.stuck.heard = now, in.Heard
+	m.stuck.ticked = now
+	m.stuck.heard = in.Heard
 	if in.Halted {
 		return // the next log would start with the same block
 	}
@@ -47,7 +48,8 @@ func (m *Machine) onTick(in Tick, now ledger.Millis) {
 		return
 	}
 	if !m.votes.hasUnfinalised() && !in.Waiting {
-		m.stuck.stalled, m.stuck.contested = 0, 0
+		m.stuck.stalled = 0
+		m.stuck.contested = 0
 		return
 	}
 	if !m.chain.finalElectors().next.toleratesFault() && m.cannotVote(now) {
@@ -102,7 +104,8 @@ func (m *Machine) updateWant() []Output {
 		set(m.chain.log)
 	}
 	b := m.chain.finalElectors().next
-	logs, f := m.seals.wantsOf(true), len(b.members)-b.quorum
+	logs := m.seals.wantsOf(true)
+	f := len(b.members) - b.quorum
 	if b.toleratesFault() && len(logs) > f && logs[f] >= m.chain.log && logs[f] <= m.lastLog() {
 		set(logs[f])
 	}

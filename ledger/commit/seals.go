@@ -63,7 +63,8 @@ func (sp *sealPool) next() *ledger.Seal {
 		}
 	}
 	if p := sp.memory.promises.Position; p != nil && sp.memory.promises.Sealed > sp.chain.log && sp.own == nil {
-		seal.Log, seal.Position = sp.memory.promises.Sealed-1, *p
+		seal.Log = sp.memory.promises.Sealed - 1
+		seal.Position = *p
 		return seal
 	}
 	return nil
@@ -117,7 +118,8 @@ func (sp *sealPool) collect(o *ledger.Opening, e electors) bool {
 		in := false
 		for _, b := range both {
 			if x, _ := b.set.ByBlockKey(key); x != nil {
-				in, members[x.Number] = true, true
+				in = true
+				members[x.Number] = true
 			}
 		}
 		if !in {

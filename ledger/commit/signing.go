@@ -16,7 +16,8 @@ func (m *Machine) sign(now ledger.Millis) []Output {
 	}
 	next := m.memory.promised()
 	var out Sign
-	if out.Seal = m.seals.next(); out.Seal != nil {
+	out.Seal = m.seals.next()
+	if out.Seal != nil {
 		if out.Seal.Log >= next.Sealed {
 			next.Position = &out.Seal.Position
 		}
@@ -34,7 +35,8 @@ func (m *Machine) sign(now ledger.Millis) []Output {
 		next.Certificate = m.certs.newest
 	}
 	out.Promises = &next
-	m.memory.signing, m.memory.asked = true, out.Promises
+	m.memory.signing = true
+	m.memory.asked = out.Promises
 	return []Output{out}
 }
 
@@ -69,7 +71,8 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	if !m.stale || t == 0 {
 		confirmed := m.confirmedTime(s, now)
 		t = max(t, uint64(confirmed/1000))
-		m.signedAt, m.limited = now, confirmed < now
+		m.signedAt = now
+		m.limited = confirmed < now
 	}
 	out.Statement = Statement{
 		Log:    m.chain.log,
@@ -104,7 +107,8 @@ func (m *Machine) renewalDue(s *state.State, now ledger.Millis) bool {
 	}
 	// The other clocks may have become known since. Each early renewal must gain a second, so that a peer cannot cause
 	// a flood of them.
-	confirmed, signed := m.confirmedTime(s, now), ledger.Millis(m.memory.signed.Time*1000)
+	confirmed := m.confirmedTime(s, now)
+	signed := ledger.Millis(m.memory.signed.Time * 1000)
 	return confirmed >= signed+1000 && (confirmed == now || confirmed >= signed+m.cfg.RenewInterval)
 }
 
@@ -129,7 +133,8 @@ func (m *Machine) toSign(now ledger.Millis) (*state.State, tlog.VKey) {
 func (m *Machine) onRemembered(in Remembered) (out []Output) {
 	m.memory.signing = false
 	if m.memory.asked != nil {
-		m.memory.promises, m.memory.asked = *m.memory.asked, nil
+		m.memory.promises = *m.memory.asked
+		m.memory.asked = nil
 	}
 	s := in.Signed
 	if s.Size > 0 {
@@ -155,11 +160,13 @@ func (m *Machine) addVotes(out *Sign, next *Promises, now ledger.Millis) {
 	if v := m.newOpeningVote(); v != nil {
 		out.Votes = []*ledger.LogVote{v}
 		if v.Log > next.Log {
-			next.Log, next.Votes = v.Log, nil
+			next.Log = v.Log
+			next.Votes = nil
 		}
 		next.Opening = v.Opening
 		if v.Log > next.Sealed {
-			next.Sealed, next.Position = v.Log, nil
+			next.Sealed = v.Log
+			next.Position = nil
 		}
 		return
 	}

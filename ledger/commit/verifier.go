@@ -67,7 +67,8 @@ func (vf *verifier) openingRank(p *ledger.OpeningMessage) int {
 // The opening must have a certificate for the start, and the member set must not change there. In other cases the
 // member later receives the start block by catching up from tiles.
 func (vf *verifier) plausible(p *ledger.OpeningMessage) bool {
-	set, d := vf.chain.finalElectors().next.set, p.Decoded
+	set := vf.chain.finalElectors().next.set
+	d := p.Decoded
 	if set == nil || d.Certificate == nil || d.Log <= vf.chain.log {
 		return false
 	}

@@ -31,8 +31,10 @@ func newVotePool(ch *chain) *votePool {
 
 // enterLog discards the votes of earlier logs, after the chain has entered a new one.
 func (vp *votePool) enterLog() {
-	vp.proof, vp.provedAt = nil, 0
-	vp.own, vp.ownOpening = map[uint64]*ledger.VoteMessage{}, nil
+	vp.proof = nil
+	vp.provedAt = 0
+	vp.own = map[uint64]*ledger.VoteMessage{}
+	vp.ownOpening = nil
 	vp.forget()
 }
 

@@ -85,7 +85,8 @@ func certifiedBy(b *committee, votes []ledger.SignedLogVote) *ledger.QuorumCerti
 	if err != nil {
 		return nil
 	}
-	if c = c.Among(b.set); len(c.Votes) < b.quorum {
+	c = c.Among(b.set)
+	if len(c.Votes) < b.quorum {
 		return nil
 	}
 	return c
@@ -132,7 +133,8 @@ func (m *Machine) nextVotes(now ledger.Millis) (votes []*ledger.LogVote, promise
 			votes = append(votes, m.chain.voteFor(b, key)) // sign the same vote again after a crash
 		case h.Height > highest && onChain == len(own):
 			votes = append(votes, m.chain.voteFor(b, key))
-			own, onChain = append(slices.Clip(own), Voted{Height: h.Height, Header: b.Hash}), onChain+1
+			own = append(slices.Clip(own), Voted{Height: h.Height, Header: b.Hash})
+			onChain = onChain + 1
 		}
 	}
 	return votes, own

@@ -52,7 +52,8 @@ func (c *Cache) Load(name string, hash [32]byte, source func() ([]byte, error)) 
 		return nil, err
 	}
 	c.mu.Lock()
-	if load = c.find(name, hash); load == nil {
+	load = c.find(name, hash)
+	if load == nil {
 		load = sync.OnceValues(func() (Contract, error) { return c.Compile(text) })
 		c.loaded[name] = [2]version{{hash, load}, c.loaded[name][0]}
 	}

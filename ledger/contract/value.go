@@ -56,7 +56,8 @@ func appendValue(b []byte, v any, depth int) (_ []byte, err error) {
 	case nil:
 		b = append(b, cborNull)
 	case bool:
-		if b = append(b, cborFalse); v {
+		b = append(b, cborFalse)
+		if v {
 			b[len(b)-1] = cborTrue
 		}
 	case int:
@@ -117,9 +118,12 @@ func appendInteger(b []byte, n *big.Int) ([]byte, error) {
 	if n.BitLen() > MaxIntegerBits {
 		return nil, errInteger
 	}
-	major, tag := byte(majorUnsigned), uint64(tagPositive)
+	major := byte(majorUnsigned)
+	tag := uint64(tagPositive)
 	if n.Sign() < 0 {
-		major, tag, n = majorNegative, tagNegative, new(big.Int).Not(n)
+		major = majorNegative
+		tag = tagNegative
+		n = new(big.Int).Not(n)
 	}
 	if n.IsUint64() {
 		return appendHead(b, major, n.Uint64()), nil
@@ -193,13 +197,16 @@ func (d *decoder) head() (major byte, n uint64, err error) {
 	if len(d.rest) == 0 {
 		return 0, 0, errTruncated
 	}
-	major, info := d.rest[0]&0xe0, d.rest[0]&0x1f
+	major = d.rest[0] & 0xe0
+	info := d.rest[0] & 0x1f
 	if info > 27 {
 		return 0, 0, errCanonical
 	}
 	size := 0
-	if n = uint64(info); info >= 24 {
-		size, n = 1<<(info-24), 0
+	n = uint64(info)
+	if info >= 24 {
+		size = 1 << (info - 24)
+		n = 0
 	}
 	if len(d.rest) <= size {
 		return 0, 0, errTruncated
@@ -302,7 +309,8 @@ func (d *decoder) record(n uint64, depth int) (any, error) {
 	if depth == MaxDepth {
 		return nil, errDepth
 	}
-	record, previous := make(map[string]any, min(n, 64)), ""
+	record := make(map[string]any, min(n, 64))
+	previous := ""
 	for i := range n {
 		major, size, err := d.head()
 		if err != nil {

@@ -120,7 +120,8 @@ func Open(cfg Config) (*Signer, error) {
 	for _, key := range s.VKeys() { // the last signature may be by a key that has since been replaced
 		var m *Memory
 		if m, err = Parse(raw, cfg.Channel, cfg.Origin, key); err == nil {
-			s.Memory, s.exists = *m, true
+			s.Memory = *m
+			s.exists = true
 			if err := s.store(s.record(cfg.Channel)); err != nil {
 				return nil, errors.Join(fmt.Errorf("syncing the signer memory: %w", err), s.Close())
 			}
@@ -255,8 +256,13 @@ func (s *Signer) Sign(o commit.Sign) (out commit.Remembered, err error) {
 func (m *Memory) record(channel ledger.Hash) record {
 	r := record{Version: 1, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: m.sequence}
 	if l := m.last; l != nil {
-		r.Log, r.Height, r.Size, r.Root, r.Header, r.Time, r.Signature = l.Log, l.Height, l.Size, l.Root, l.Header,
-			l.Time, l.Signature.Bytes
+		r.Log = l.Log
+		r.Height = l.Height
+		r.Size = l.Size
+		r.Root = l.Root
+		r.Header = l.Header
+		r.Time = l.Time
+		r.Signature = l.Signature.Bytes
 	}
 	r.Sum = r.sum()
 	return r

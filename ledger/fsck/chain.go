@@ -71,7 +71,8 @@ func (ch *chain) entry(raw []byte) {
 	if e.Epoch == nil {
 		return
 	}
-	if ch.newer = ch.st.CheckProtocolVersion(); ch.newer != nil {
+	ch.newer = ch.st.CheckProtocolVersion()
+	if ch.newer != nil {
 		ch.stopped = true // This is not a difference: the build is too old to check the rest.
 		return
 	}

@@ -212,7 +212,8 @@ func (c *checker) compareRecords() {
 	}
 	count := 0
 	differs := func(key []byte, format string, args ...any) {
-		if count++; count <= maxNamed {
+		count++
+		if count <= maxNamed {
 			c.differs(layout.Index, "%s: %s", recordName(key), fmt.Sprintf(format, args...))
 		}
 	}

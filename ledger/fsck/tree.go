@@ -53,7 +53,8 @@ func (t *tree) entryFile(index uint64) string {
 // run reads t.size entries. It fills in the root for each size that is a key of t.roots.
 func (t *tree) run() {
 	for n := range t.size / tlog.TileWidth {
-		if t.bundle(n); t.lost {
+		t.bundle(n)
+		if t.lost {
 			return
 		}
 	}
@@ -64,7 +65,8 @@ func (t *tree) bundle(n uint64) {
 	entries := t.entries(n)
 	hashes := t.hashes(n)
 	if entries == nil && hashes == nil {
-		t.unread, t.lost = true, true
+		t.unread = true
+		t.lost = true
 		return
 	}
 	t.unread = t.unread || entries == nil
@@ -145,14 +147,16 @@ func (t *tree) add(byEntry, byTile tlog.Hash) {
 // filled the bundle but before it updated the index, they are in the bundle file.
 func (t *tree) edge() {
 	name := path.Join(layout.Log(0), layout.Edge)
-	number, want := t.size/tlog.TileWidth, int(t.size%tlog.TileWidth)
+	number := t.size / tlog.TileWidth
+	want := int(t.size % tlog.TileWidth)
 	data, ok := t.c.read(name, layout.EdgeHeader+tilestore.MaxBundle)
 	if ok && len(data) < layout.EdgeHeader {
 		t.c.differs(name, "has %d bytes", len(data))
 		ok = false
 	}
 	if !ok {
-		t.unread, t.lost = t.unread || want > 0, t.lost || want > 0
+		t.unread = t.unread || want > 0
+		t.lost = t.lost || want > 0
 		return
 	}
 	entries, rest := tilestore.SplitPrefix(data[layout.EdgeHeader:])
@@ -168,13 +172,16 @@ func (t *tree) edge() {
 		if want == 0 {
 			return
 		}
-		if entries = t.entries(number); entries == nil {
-			t.unread, t.lost = true, true
+		entries = t.entries(number)
+		if entries == nil {
+			t.unread = true
+			t.lost = true
 			return
 		}
 	default:
 		t.c.differs(name, "has %d entries of bundle %d, want %d of bundle %d", len(entries), at, want, number)
-		t.unread, t.lost = t.unread || want > 0, t.lost || want > 0
+		t.unread = t.unread || want > 0
+		t.lost = t.lost || want > 0
 		return
 	}
 	for _, raw := range entries[:want] {
@@ -222,7 +229,8 @@ func (t *tree) compareRoots(want anchor) bool {
 	}
 	byEntries, byTiles := t.leaves.Root() == want.root, t.stored.Root() == want.root
 	for _, d := range t.disagree {
-		bundle, tile := t.name(bundleTile(d.number)), t.name(tlog.Tile{Index: d.number, Width: tlog.TileWidth})
+		bundle := t.name(bundleTile(d.number))
+		tile := t.name(tlog.Tile{Index: d.number, Width: tlog.TileWidth})
 		if !byTiles {
 			t.c.differs(tile, "differs from the entries, starting at entry %d", d.logIndex)
 		}

@@ -37,7 +37,8 @@ func (d Delegation) Encode() []byte {
 }
 
 func (d Delegation) sum() []byte {
-	d.Version, d.Sum = 1, nil
+	d.Version = 1
+	d.Sum = nil
 	return sumOf(d)
 }
 

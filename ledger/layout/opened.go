@@ -30,7 +30,8 @@ func (o OpenedLog) Encode() []byte {
 }
 
 func (o OpenedLog) sum() []byte {
-	o.Version, o.Sum = 1, nil
+	o.Version = 1
+	o.Sum = nil
 	return sumOf(o)
 }
 

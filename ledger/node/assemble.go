@@ -59,7 +59,8 @@ func (a app) assemble(ctx context.Context, d draft, txs order.Source) ([]byte, o
 		return nil, order.Ref{}, err
 	}
 	// Block times must increase, even if this clock is behind that of the previous leader.
-	ch, now := head.Channel(), a.cfg.blockTime(head)
+	ch := head.Channel()
+	now := a.cfg.blockTime(head)
 	// A block that is dated ahead would stay in this member's Raft log, and the others would refuse it until that date.
 	if now > max(ch.Time, a.peers.clocks.quorumTime(members, now))+ledger.MaxTimeAhead {
 		return nil, order.Ref{}, errNotNow

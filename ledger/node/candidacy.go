@@ -83,7 +83,8 @@ func (c *candidacy) attempt(ctx context.Context) string {
 		return fmt.Sprintf("waiting for its owner to accept the members' decision at log index %d; run quorate join again to review it", decision)
 	}
 	var why string
-	if ready.Confirmations, why = c.gather(ctx, s); !s.admission.Set.ConfirmedBy(ready.Confirmations) {
+	ready.Confirmations, why = c.gather(ctx, s)
+	if !s.admission.Set.ConfirmedBy(ready.Confirmations) {
 		return why
 	}
 	if err := c.submit(ctx, s, ready); err != nil {

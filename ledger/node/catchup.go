@@ -94,7 +94,8 @@ type standstill struct {
 // ifStalled starts catching up when other members have been ahead for maxLagTime and the orderer has delivered
 // nothing. A dishonest leader may withhold blocks from this member only. It runs on the loop, once per tick.
 func (c *catchUp) ifStalled(seen observation) {
-	now, size := c.cfg.Now(), seen.finalSize
+	now := c.cfg.Now()
+	size := seen.finalSize
 	if size != c.standstill.size || !seen.overtaken {
 		c.standstill = standstill{size, now}
 		return
@@ -140,7 +141,8 @@ func (c *catchUp) fromPeers(ctx context.Context) iter.Seq2[string, error] {
 		took := map[string]time.Duration{} // duration of each peer's last part; zero if it has not been tried
 		for peers := c.rotatedPeers(); len(peers) > 0; {
 			slices.SortStableFunc(peers, func(a, b string) int { return cmp.Compare(took[a], took[b]) })
-			peer, began := peers[0], time.Now()
+			peer := peers[0]
+			began := time.Now()
 			done, err := c.nextPart(ctx, peer)
 			took[peer] = time.Since(began)
 			if !done && err == nil {
@@ -149,7 +151,8 @@ func (c *catchUp) fromPeers(ctx context.Context) iter.Seq2[string, error] {
 				}
 				continue
 			}
-			if peers = peers[1:]; !yield(peer, err) {
+			peers = peers[1:]
+			if !yield(peer, err) {
 				return
 			}
 		}

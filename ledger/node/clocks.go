@@ -99,9 +99,11 @@ func (c *clocks) differing(set *ledger.MemberSet, now ledger.Millis) (earlier, l
 // not lead, because it would refuse every transaction. Fewer peers are not enough, because they may lie.
 func (c *clocks) wrong(set *ledger.MemberSet, now ledger.Millis) error {
 	earlier, later := c.differing(set, now)
-	which, n := "ahead of", len(earlier)
+	which := "ahead of"
+	n := len(earlier)
 	if len(later) > n {
-		which, n = "behind", len(later)
+		which = "behind"
+		n = len(later)
 	}
 	if 2*n <= len(set.Members) {
 		return nil

@@ -120,7 +120,8 @@ func (e *evidence) contradict(
 	if i < 0 || final.Origin != cp.Origin || final.Size < cp.Size {
 		return nil, nil
 	}
-	a, b := tlog.FormatNote(cp, []tlog.Signature{sig}), tlog.FormatNote(final, cosigners[i:i+1])
+	a := tlog.FormatNote(cp, []tlog.Signature{sig})
+	b := tlog.FormatNote(final, cosigners[i:i+1])
 	if final.Size == cp.Size {
 		return ledger.Contradict(ledger.TwoCheckpoints, a, b), nil
 	}

@@ -129,8 +129,11 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted int) {
 //
 // The word of the set's newcomer does not count, because every candidate has the signed set. It must show a proof.
 func (p *peers) confirmMemberSet(ctx context.Context, sets []*ledger.MemberSet) bool {
-	known, before, last := sets[0], sets[len(sets)-2], sets[len(sets)-1]
-	id, shown := ledger.Sum(ledger.Encode(last)), uint64(0)
+	known := sets[0]
+	before := sets[len(sets)-2]
+	last := sets[len(sets)-1]
+	id := ledger.Sum(ledger.Encode(last))
+	shown := uint64(0)
 	for _, m := range last.Members {
 		if m.Name == p.cfg.Member {
 			continue
@@ -213,7 +216,8 @@ func (p *peers) confirmRemoval(ctx context.Context, peer string, why error) erro
 		return why
 	}
 	// A withdrawn change also leaves a fully signed member set, so one peer's answer is not enough.
-	logged, stayed := uint64(0), uint64(0)
+	logged := uint64(0)
+	stayed := uint64(0)
 	for _, m := range known.Members {
 		if newest.ByName(m.Name) == nil {
 			continue

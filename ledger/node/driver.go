@@ -80,7 +80,8 @@ func (d *driver) step(in commit.Input) error {
 		return err
 	}
 	d.noticeClockStep()
-	queue, ordered := []commit.Input{in}, d.machine.Ordered()
+	queue := []commit.Input{in}
+	ordered := d.machine.Ordered()
 	for len(queue) > 0 {
 		out, err := d.machine.Step(queue[0], ledger.MillisOf(d.cfg.Now()))
 		queue = queue[1:]

@@ -92,7 +92,8 @@ func (x *exchange) follow(set *ledger.MemberSet) {
 	for peer, b := range x.boxes {
 		switch {
 		case set.ByName(peer) != nil:
-			b.leaving, b.incoming = false, false
+			b.leaving = false
+			b.incoming = false
 		case b.leaving:
 			x.drop(peer)
 		default:
@@ -128,7 +129,8 @@ func (x *exchange) open(set *ledger.MemberSet, incoming bool) {
 			b.notes.Notes = [][]byte{x.own}
 			b.notes.poke()
 		}
-		if x.boxes[m.Name] = b; x.deliver != nil {
+		x.boxes[m.Name] = b
+		if x.deliver != nil {
 			x.begin(m.Name, b)
 		}
 	}
@@ -149,7 +151,8 @@ func (x *exchange) release(s commit.Signed) {
 	x.mu.Lock()
 	// An older one is a resent cosignature on a membership change.
 	if s.Log > x.ownAt.Log || s.Log == x.ownAt.Log && s.Size >= x.ownAt.Size {
-		x.own, x.ownAt = note, s.Statement
+		x.own = note
+		x.ownAt = s.Statement
 	}
 	x.mu.Unlock()
 	x.broadcast(bundle{Notes: [][]byte{note}})

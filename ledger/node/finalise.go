@@ -24,7 +24,9 @@ func (d *driver) finalise(o commit.Finalise) (commit.Input, error) {
 		if err := d.endWaits(parent, p); err != nil {
 			return nil, err
 		}
-		parent, entries, hashes = p.State, append(entries, p.Entries...), append(hashes, p.Hashes...)
+		parent = p.State
+		entries = append(entries, p.Entries...)
+		hashes = append(hashes, p.Hashes...)
 	}
 	if err := d.store.Append(entries, hashes, o.Checkpoint.Root); err != nil {
 		return nil, fmt.Errorf("writing height %d: %w", last.Block.Header.Height, err)

@@ -117,7 +117,8 @@ func (g *guard) execute(at progress, parent *state.State, b *ledger.Block) (*sta
 	}
 	afterwards := g.unfinished(at)
 	if afterwards.Block == b.Hash {
-		now.Count, afterwards = afterwards.Count+1, layout.Attempt{}
+		now.Count = afterwards.Count + 1
+		afterwards = layout.Attempt{}
 	}
 	if now.Count > maxAttempts {
 		g.attempts.waiting = b

@@ -57,7 +57,8 @@ func (q *postQuantum) readHandover(number uint64) (*handover, error) {
 	}
 	read(record.KindMemberSet, number-1, &old)
 	read(record.KindMemberSet, number, &next)
-	if read(record.KindHeight, next.From-1, &block); err != nil {
+	read(record.KindHeight, next.From-1, &block)
+	if err != nil {
 		return nil, err
 	}
 	h := &handover{height: next.From - 1, at: max(1, uint64(block.Time.Time().Unix()))}
@@ -91,11 +92,14 @@ func (q *postQuantum) storedHandover(number uint64) ([]byte, error) {
 func (q *postQuantum) collectHandovers(ctx context.Context) {
 	var open []uint64 // numbers of the sets whose handovers may still gain cosignatures
 	var due time.Time
-	newest, pause := uint64(1), roundPause
+	newest := uint64(1)
+	pause := roundPause
 	for sleep(ctx, roundPause, nil) {
 		for newest < q.roster.members().Number {
 			newest++
-			open, due, pause = append(open, newest), time.Time{}, roundPause
+			open = append(open, newest)
+			due = time.Time{}
+			pause = roundPause
 		}
 		if len(open) == 0 || time.Now().Before(due) {
 			continue
@@ -108,7 +112,8 @@ func (q *postQuantum) collectHandovers(ctx context.Context) {
 			}
 			return complete
 		})
-		due, pause = time.Now().Add(pause), min(pause*5/4, handoverRetry)
+		due = time.Now().Add(pause)
+		pause = min(pause*5/4, handoverRetry)
 		q.mu.Lock()
 		q.unproved = unproved
 		q.mu.Unlock()
@@ -132,7 +137,8 @@ func (q *postQuantum) completeHandover(ctx context.Context, number uint64) (prov
 	if done() {
 		return true, true
 	}
-	had, sign := len(h.signed), slices.Contains(h.missing(), q.cfg.Member)
+	had := len(h.signed)
+	sign := slices.Contains(h.missing(), q.cfg.Member)
 	members := slices.Compact(slices.Sorted(slices.Values(append(now.Names(), h.before.Names()...))))
 	q.gather(ctx, h.tally, members, func(ctx context.Context, member string) ([]byte, error) {
 		switch {

@@ -55,7 +55,10 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 		h.Error = withReachability(h.Error, *h.Reachability)
 		return h, err
 	}
-	h.Origin, h.Final, h.Size, h.Freshness = head.Origin, head.Height, head.Size, head.Time
+	h.Origin = head.Origin
+	h.Final = head.Height
+	h.Size = head.Size
+	h.Freshness = head.Time
 	if err := m.failure.cause(); err != nil {
 		h.Error = err.Error()
 	}
@@ -126,7 +129,8 @@ func (d *driver) loopHealth() (h wire.Health) {
 	if d.cfg.Listen == nil && len(d.roster.others()) > 0 {
 		h.Error = "the channel has other members, but this node does not listen for them; set listen_peers"
 	}
-	if h.Halted = d.guard.haltReport(d.progress()); h.Halted != nil {
+	h.Halted = d.guard.haltReport(d.progress())
+	if h.Halted != nil {
 		h.Error = h.Halted.String()
 	}
 	return h
@@ -135,7 +139,8 @@ func (d *driver) loopHealth() (h wire.Health) {
 // clockProblem describes a clock that is wrong now, or else what a wrong clock has left behind. It returns "" if there
 // is neither. It runs on the loop.
 func (d *driver) clockProblem() string {
-	set, now := d.roster.members(), ledger.MillisOf(d.cfg.Now())
+	set := d.roster.members()
+	now := ledger.MillisOf(d.cfg.Now())
 	if err := d.peers.clocks.disputed(set, now); err != nil {
 		return err.Error()
 	}

@@ -138,7 +138,8 @@ func (in *intake) accept(ctx context.Context, tx *ledger.Parsed, raw []byte, fro
 		if err := in.checkRunning(t, head); err != nil {
 			return err
 		}
-		if statement = ledger.CrashStatementOf(tx); statement != nil && statement.Height > head.Channel().Height {
+		statement = ledger.CrashStatementOf(tx)
+		if statement != nil && statement.Height > head.Channel().Height {
 			return refusalOr(head.CheckStatementSignatures(tx, in.facts.forState()))
 		}
 		if statement == nil { // A statement that the ledger awaits never expires.
@@ -149,7 +150,8 @@ func (in *intake) accept(ctx context.Context, tx *ledger.Parsed, raw []byte, fro
 			return err
 		}
 		// Only now may the node decode all bodies, which an anonymous sender could make costly.
-		if it.Revokes = ledger.Revokes(tx); t.haltedAt > 0 && !it.Revokes && ledger.CrashStatementOf(tx) == nil {
+		it.Revokes = ledger.Revokes(tx)
+		if t.haltedAt > 0 && !it.Revokes && ledger.CrashStatementOf(tx) == nil {
 			return reason.New(reason.Halted, "%s halted at height %d", in.cfg.Member, t.haltedAt)
 		}
 		if fromClient {

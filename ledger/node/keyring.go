@@ -106,7 +106,8 @@ func (ring *keyring) note(cp tlog.Checkpoint, cosigners []tlog.Signature, st *st
 		if err != nil {
 			return nil, fmt.Errorf("signing a checkpoint: %w", err)
 		}
-		sigs, last = append(sigs, sig), key.Public().(ed25519.PublicKey)
+		sigs = append(sigs, sig)
+		last = key.Public().(ed25519.PublicKey)
 	}
 	switch {
 	case last == nil && electors.ByName(ring.cfg.Member) == nil && after.ByName(ring.cfg.Member) == nil:

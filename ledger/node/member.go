@@ -199,6 +199,7 @@ func (m *Member) order(ctx context.Context) error {
 		return err
 	}
 	app := m.app
-	app.log, app.start = log, from.start
+	app.log = log
+	app.start = from.start
 	return m.ordering.start(ctx, log, from.members, app)
 }

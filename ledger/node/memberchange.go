@@ -15,7 +15,8 @@ var ErrRemoved = errors.New("this member was removed from the consortium")
 
 // refreshMembership updates the roster from the commit machine. It runs on the loop, or before the loop starts.
 func (d *driver) refreshMembership() error {
-	final, head := d.machine.Final(), d.machine.Head()
+	final := d.machine.Final()
+	head := d.machine.Head()
 	old := d.roster.sets.Load()
 	if old != nil && old.height == head.Channel().Height && d.membershipFrom == final {
 		return nil
@@ -24,7 +25,8 @@ func (d *driver) refreshMembership() error {
 	if err != nil {
 		return err
 	}
-	if s.newest = s.set; old != nil && old.newest.Number > s.set.Number {
+	s.newest = s.set
+	if old != nil && old.newest.Number > s.set.Number {
 		s.newest = old.newest
 	}
 	d.roster.sets.Store(s)

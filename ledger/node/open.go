@@ -62,8 +62,12 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 
 // newMember connects the parts of a member, and starts none. Each part refers only to those that are made before it.
 func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
-	loop, tasks, tips := newLoop(), newTasks(), new(tips)
-	facts, parsed, backlog := newFactCache(cfg.Engines), new(parseCache), order.NewBacklog(cfg.Patience)
+	loop := newLoop()
+	tasks := newTasks()
+	tips := new(tips)
+	facts := newFactCache(cfg.Engines)
+	parsed := new(parseCache)
+	backlog := order.NewBacklog(cfg.Patience)
 	facts.wrap = cfg.facts
 	contracts := newContracts(cfg, store, facts, 0)
 	waiters := &waiters{backlog: backlog, of: map[ledger.Hash][]chan answer{}}
@@ -173,7 +177,8 @@ func (m *Member) loadMembers(st *state.State) error {
 // answer at once, start returns and the member keeps asking.
 func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 	// A recovering member has already asked, and a diverged one never signs.
-	known, enough := m.driver.newRecall(), m.driver.rejoins || m.driver.diverged.Load()
+	known := m.driver.newRecall()
+	enough := m.driver.rejoins || m.driver.diverged.Load()
 	m.loop.start(m.cfg.Tick, loopHooks{tick: m.onTick, after: m.driver.updateTip})
 	m.tasks.start(func() { m.driver.flushCheckpoints(m.tasks.ctx) })
 	m.startPeers() // Members that start together must be able to answer each other.

@@ -52,7 +52,8 @@ func AskPeers(ctx context.Context, network *peer.Network, known *ledger.MemberSe
 
 // checkNotOutgrown returns an error if this node knows of no other member, although Config.Seen has a later member set.
 func (r *roster) checkNotOutgrown() error {
-	known, seen := r.sets.Load().newest, r.cfg.Seen
+	known := r.sets.Load().newest
+	seen := r.cfg.Seen
 	if len(r.others()) > 0 || seen.Set <= known.Number {
 		return nil
 	}

@@ -55,7 +55,8 @@ func (r *recent[T]) parse(raw []byte, by func([]byte) (*T, error)) (*T, error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.kept[r.next].raw, r.kept[r.next].out = raw, out
+	r.kept[r.next].raw = raw
+	r.kept[r.next].out = out
 	r.next = (r.next + 1) % keptParsed
 	return out, nil
 }

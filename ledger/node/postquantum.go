@@ -67,7 +67,8 @@ func (q *postQuantum) round(ctx context.Context, v *final.View) bool {
 	missing, err := q.cosignView(ctx, v)
 	q.mu.Lock()
 	first := err != nil && q.failing.IsZero()
-	if q.missing = missing; err == nil {
+	q.missing = missing
+	if err == nil {
 		q.failing = time.Time{}
 	} else if first {
 		q.failing = began

@@ -103,7 +103,8 @@ func (r *Rebuilt) storeValid(src *source, entries [][]byte) ([][]byte, error) {
 		return nil, r.store.Persist(blocks, entries, src.final(r.final))
 	}
 	var blocks []*commit.Pending
-	st, done := r.final, 0
+	st := r.final
+	done := 0
 	for done < len(entries) && len(blocks) < rebuildLayers {
 		block := entries[done : done+slices.IndexFunc(entries[done:], ledger.IsEpoch)+1]
 		next, again, err := state.Revalidate(st, block, r.facts, nil)
@@ -114,7 +115,8 @@ func (r *Rebuilt) storeValid(src *source, entries [][]byte) ([][]byte, error) {
 			return nil, fmt.Errorf("the block at log index %d is invalid: %w", st.Size(), err)
 		}
 		blocks = append(blocks, &commit.Pending{Executed: &state.Executed{State: next, Entries: block}})
-		st, done = next, done+len(block)
+		st = next
+		done = done + len(block)
 	}
 	r.final = st
 	return entries[done:], r.store.Persist(blocks, entries[:done], src.final(st))
@@ -201,13 +203,15 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 		}
 		chain = append(chain, known[hash])
 	}
-	st, blocks := r.final, [][]byte(nil)
+	st := r.final
+	blocks := [][]byte(nil)
 	for _, b := range slices.Backward(chain) {
 		x, err := state.Execute(st, b, r.facts)
 		if err != nil {
 			return fmt.Errorf("executing height %d: %w", b.Header.Height, err)
 		}
-		st, blocks = x.State, append(blocks, encodeBlock(b))
+		st = x.State
+		blocks = append(blocks, encodeBlock(b))
 	}
 	electors, after, err := final.SetsOf(st)
 	if err != nil {

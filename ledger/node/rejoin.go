@@ -53,7 +53,8 @@ func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 		}
 		r.cfg.Log.Warn("waiting for a peer to show that other members have joined", "otherwise", alone)
 	}
-	heard, reported := map[string]bool{}, map[string]string{}
+	heard := map[string]bool{}
+	reported := map[string]string{}
 	var newest *commit.Signed
 	for {
 		for _, peer := range r.roster.others() {

@@ -164,7 +164,8 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 			cp.Log(), c.log())
 	}
 	for _, e := range entries {
-		c.entries, c.bytes = append(c.entries, e), c.bytes+len(e)
+		c.entries = append(c.entries, e)
+		c.bytes = c.bytes + len(e)
 	}
 	c.size += uint64(len(entries))
 	switch {
@@ -172,10 +173,13 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 		c.goalNote = nil
 		return c.store(cp, note)
 	case c.goalNote == nil || c.goal.Origin != cp.Origin:
-		c.goal, c.goalNote = cp, note
+		c.goal = cp
+		c.goalNote = note
 	case c.size >= c.goal.Size:
-		goal, goalNote := c.goal, c.goalNote
-		c.goal, c.goalNote = cp, note
+		goal := c.goal
+		goalNote := c.goalNote
+		c.goal = cp
+		c.goalNote = note
 		return c.store(goal, goalNote)
 	}
 	if len(c.entries) >= cmp.Or(c.part, defaultPart) || c.bytes >= partBytes {
@@ -190,7 +194,8 @@ func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
 		return err
 	}
 	entries := c.entries[:min(uint64(len(c.entries)), cp.Size-c.state.Size())]
-	c.entries, c.bytes = slices.Clone(c.entries[len(entries):]), 0
+	c.entries = slices.Clone(c.entries[len(entries):])
+	c.bytes = 0
 	if c.size >= cp.Size {
 		return c.write(entries, cp, note)
 	}
@@ -205,7 +210,8 @@ func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
 // wait returns the result of the part that is being written, if there is one.
 func (c *Copy) wait() (err error) {
 	if c.writing != nil {
-		err, c.writing = <-c.writing, nil
+		err = <-c.writing
+		c.writing = nil
 	}
 	return err
 }

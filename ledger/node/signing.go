@@ -76,7 +76,8 @@ func (d *driver) noteUnsigned(next *state.State) error {
 
 // finishRejoin removes the recovery marker once the signer memory is durable.
 func (d *driver) finishRejoin() error {
-	d.rejoins, d.unsigned = false, false
+	d.rejoins = false
+	d.unsigned = false
 	if err := d.cfg.FS.Remove(path.Join(d.cfg.Dir, layout.Rejoin)); err != nil {
 		return fmt.Errorf("removing the recovery marker: %w", err)
 	}
@@ -116,7 +117,8 @@ func (d *driver) openFirstMachine(ctx context.Context, st *state.State, f *layou
 		if err != nil {
 			return err
 		}
-		d.minSignSize, d.votedTo = d.peers.heads.size(), asked.votedTo
+		d.minSignSize = d.peers.heads.size()
+		d.votedTo = asked.votedTo
 		// The node may have crashed after its first signature but before it removed the marker. No peer has seen that
 		// signature.
 		if memory == nil || reported != nil && !newerThan(memory, reported) {

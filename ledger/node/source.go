@@ -64,7 +64,8 @@ func (s *source) read(from *state.State, most int) ([][]byte, error) {
 				tile.Index, len(entries), tile.Width), err)
 		}
 		for _, raw := range entries[at%tlog.TileWidth:] {
-			logEntries, bytes = append(logEntries, raw), bytes+len(raw)
+			logEntries = append(logEntries, raw)
+			bytes = bytes + len(raw)
 			if bytes > 2*partBytes {
 				return nil, fmt.Errorf("a block of more than %d bytes", partBytes)
 			}
@@ -134,7 +135,8 @@ func (s *source) final(last *state.State) *layout.Final {
 // applyEntries applies log entries to a state and returns one state per block.
 func applyEntries(from *state.State, entries [][]byte) ([]*commit.Pending, error) {
 	var blocks []*commit.Pending
-	st, begin := from, 0
+	st := from
+	begin := 0
 	for i, l := range entries {
 		if !ledger.IsEpoch(l) {
 			continue

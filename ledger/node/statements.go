@@ -72,7 +72,8 @@ func (g *guard) loadStatements() error {
 // block accepts one, so a statement cannot remove a transaction from a block that works. It runs on the loop.
 func (g *guard) acceptStatement(at progress, head *state.State, signed *commit.Signed, tx *ledger.Parsed,
 	a *ledger.CrashStatement) error {
-	old, b := g.statements[a.Block], g.attempts.waiting
+	old := g.statements[a.Block]
+	b := g.attempts.waiting
 	switch {
 	case old != nil && old.Covers(a) && a.Covers(old.CrashStatement):
 		return refusalOr(head.CheckStatementSignatures(tx, g.facts)) // a copy of the stored one

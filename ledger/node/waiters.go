@@ -34,7 +34,8 @@ func (c *waiters) wait(id ledger.Hash) chan answer {
 func (c *waiters) forget(id ledger.Hash, w chan answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.of[id] = slices.DeleteFunc(c.of[id], func(x chan answer) bool { return x == w }); len(c.of[id]) == 0 {
+	c.of[id] = slices.DeleteFunc(c.of[id], func(x chan answer) bool { return x == w })
+	if len(c.of[id]) == 0 {
 		delete(c.of, id)
 	}
 }

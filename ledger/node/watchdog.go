@@ -70,7 +70,8 @@ func (w *watchdog) resend(ctx context.Context) {
 
 // ask asks for another leader with a transaction, unless that is nil or no request is due yet. It does not block.
 func (w *watchdog) ask(tx *order.Item) {
-	sets, now := w.roster.sets.Load(), w.cfg.Now()
+	sets := w.roster.sets.Load()
+	now := w.cfg.Now()
 	key := w.keyring.keyIn(sets.set, ledger.KeyBlock)
 	if tx == nil || key == nil || len(sets.set.Members) == 1 || !w.ordering.requests.Ask(w.cfg.Member, now) {
 		return
@@ -114,7 +115,8 @@ func (w *watchdog) receive(ctx context.Context, request []byte) error {
 		if err := ledger.Decode(request, &r); err != nil {
 			return err
 		}
-		if signer = r.Signer(sets.channel, sets.set); signer == "" {
+		signer = r.Signer(sets.channel, sets.set)
+		if signer == "" {
 			return reason.New(reason.BadSignature, "the request is not signed by member number %d", r.Member)
 		}
 		return nil

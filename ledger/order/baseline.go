@@ -52,7 +52,9 @@ func (b *Baseline) start(dir string, n int, via func(string) (string, error)) er
 	}
 	for i, t := range transports {
 		c := raft.DefaultConfig()
-		c.LocalID, c.Logger, c.NoLegacyTelemetry = servers[i].ID, quiet, true
+		c.LocalID = servers[i].ID
+		c.Logger = quiet
+		c.NoLegacyTelemetry = true
 		own := filepath.Join(dir, fmt.Sprint(i))
 		if err := os.MkdirAll(own, 0o700); err != nil {
 			return err

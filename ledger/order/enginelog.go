@@ -53,7 +53,8 @@ func (l *engineLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 	key := msg
 	fields := []any{"err", msg}
 	for i := 0; i+1 < len(args); i += 2 {
-		name, value := fmt.Sprint(args[i]), args[i+1]
+		name := fmt.Sprint(args[i])
+		value := args[i+1]
 		switch v := value.(type) {
 		case raft.Server:
 			value = string(v.ID)

@@ -198,7 +198,9 @@ func (r *Raft) cancelUnlessStarted() {
 func (r *Raft) start() error {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.cfg.Self)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = r.cfg.Heartbeat, r.cfg.Heartbeat, r.cfg.Heartbeat
+	c.HeartbeatTimeout = r.cfg.Heartbeat
+	c.ElectionTimeout = r.cfg.Heartbeat
+	c.LeaderLeaseTimeout = r.cfg.Heartbeat
 	c.MaxAppendEntries = maxEntries
 	c.SnapshotThreshold, c.TrailingLogs = r.cfg.Snapshot, 2*r.cfg.Snapshot // see limitTrailing
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
@@ -330,7 +332,8 @@ func (r *Raft) running() (*raft.Raft, error) {
 func (r *Raft) Status() Status {
 	names, quorum := r.now()
 	r.mu.Lock()
-	engine, s := r.raft, Status{Engine: "raft", Height: r.head.Height,
+	engine := r.raft
+	s := Status{Engine: "raft", Height: r.head.Height,
 		Healthy:   r.err == nil && !r.stopped,
 		Tolerates: fmt.Sprintf("crash of %d of %d members", min((len(names)-1)/2, len(names)-quorum), len(names))}
 	if r.err != nil {
@@ -345,12 +348,14 @@ func (r *Raft) Status() Status {
 	switch {
 	case !s.Healthy:
 	case r.transport.mute.Load() && leader == "" && len(names) == 2:
-		s.Healthy, s.Error = false, twoCannotElect
+		s.Healthy = false
+		s.Error = twoCannotElect
 	case r.transport.mute.Load():
-		s.Healthy, s.Error = false,
-			"this member is recovering its Raft log and stays out of elections until it has caught up"
+		s.Healthy = false
+		s.Error = "this member is recovering its Raft log and stays out of elections until it has caught up"
 	case leader == "":
-		s.Healthy, s.Error = false, "no leader"
+		s.Healthy = false
+		s.Error = "no leader"
 	}
 	return s
 }
@@ -384,7 +389,8 @@ func (r *Raft) Retire() error { return r.end(false) }
 
 func (r *Raft) end(handOn bool) error {
 	r.mu.Lock()
-	again, engine := r.stopped, r.raft
+	again := r.stopped
+	engine := r.raft
 	r.stopped = true
 	r.mu.Unlock()
 	if again {

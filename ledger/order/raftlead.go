@@ -237,7 +237,8 @@ func (r *Raft) delivered() Ref {
 
 // newest returns the last delivered block, or the app's final block if catching up has made that newer.
 func (r *Raft) newest() Ref {
-	head, last := r.delivered(), r.app.Last().Ref
+	head := r.delivered()
+	last := r.app.Last().Ref
 	if last.Height > head.Height {
 		return last
 	}

@@ -51,16 +51,19 @@ func checkConfiguration(data []byte, known [][]string) error {
 	if err != nil {
 		return err
 	}
-	voters, all := map[string]bool{}, map[string]bool{}
+	voters := map[string]bool{}
+	all := map[string]bool{}
 	for _, s := range c.Servers {
 		if string(s.ID) != string(s.Address) || all[string(s.ID)] ||
 			s.Suffrage != raft.Voter && s.Suffrage != raft.Nonvoter {
 			return invalidMessage("a configuration with %q at %q", s.ID, s.Address)
 		}
-		all[string(s.ID)], voters[string(s.ID)] = true, s.Suffrage == raft.Voter
+		all[string(s.ID)] = true
+		voters[string(s.ID)] = s.Suffrage == raft.Voter
 	}
 	for i := range known {
-		stay, any := slices.Clone(known[i]), map[string]bool{}
+		stay := slices.Clone(known[i])
+		any := map[string]bool{}
 		for _, set := range known[i:min(len(known), i+memberSteps)] {
 			stay = slices.DeleteFunc(stay, func(name string) bool { return !slices.Contains(set, name) })
 			for _, name := range set {
@@ -137,7 +140,8 @@ func (r *Raft) awaitRemovals(ctx context.Context) error {
 	defer again.Stop()
 	for {
 		known := r.known()
-		newest, f := known[len(known)-1], r.raft.GetConfiguration()
+		newest := known[len(known)-1]
+		f := r.raft.GetConfiguration()
 		if err := f.Error(); err != nil {
 			return err
 		}
@@ -224,7 +228,8 @@ func next(
 		has[string(s.ID)] = s.Suffrage
 	}
 	for _, name := range want {
-		id, at := raft.ServerID(name), raft.ServerAddress(name)
+		id := raft.ServerID(name)
+		at := raft.ServerAddress(name)
 		suffrage, there := has[name]
 		switch {
 		case !there:

@@ -77,7 +77,8 @@ func (m *messageReader) next() error {
 		m.left = m.left[:len(m.left)-1]
 	}
 	if len(m.left) == 0 && m.size > 0 {
-		m.pass, m.size = m.size, 0
+		m.pass = m.size
+		m.size = 0
 		return nil
 	}
 	if len(m.left) == 0 {
@@ -99,7 +100,8 @@ func (m *messageReader) next() error {
 // begin reads the start of a message, up to its first field.
 func (m *messageReader) begin() error {
 	if m.answers && !m.inResponse {
-		m.inResponse, m.name = true, ""
+		m.inResponse = true
+		m.name = ""
 		return m.value(false)
 	}
 	if m.answers {
@@ -197,7 +199,8 @@ func (m *messageReader) value(size bool) error {
 	case c >= 0xcc && c <= 0xcf:
 		n, err = m.number(1 << (c & 3))
 	case c >= 0xd0 && c <= 0xd3: // signed
-		if n, err = m.number(1 << (c & 3)); n>>(8<<(c&3)-1) == 1 && size {
+		n, err = m.number(1 << (c & 3))
+		if n>>(8<<(c&3)-1) == 1 && size {
 			return invalidMessage("a snapshot with a negative size")
 		}
 	case size:

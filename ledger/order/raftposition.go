@@ -114,7 +114,8 @@ func (p *logHistory) configuration(index uint64) (c configured, ok bool) {
 	defer p.mu.Unlock()
 	for _, x := range p.configurations {
 		if x.index <= index {
-			c, ok = x, true
+			c = x
+			ok = true
 		}
 	}
 	return c, ok

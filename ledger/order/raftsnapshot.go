@@ -61,11 +61,13 @@ const snapshotBytes = 32 * ledger.MaxBlock
 // countReplay counts an applied entry, and requests a snapshot if one is due. After a failure, the library logs the
 // cause, and the next attempt follows after as many bytes again.
 func (r *Raft) countReplay(l *raft.Log) {
-	if r.replayed += len(l.Data); r.replayed < snapshotBytes {
+	r.replayed += len(l.Data)
+	if r.replayed < snapshotBytes {
 		return
 	}
 	if engine, err := r.running(); err == nil {
-		r.replayed, r.marks = 0, [3]uint64{r.marks[1], r.marks[2], l.Index}
+		r.replayed = 0
+		r.marks = [3]uint64{r.marks[1], r.marks[2], l.Index}
 		go engine.Snapshot() // The library needs the calling goroutine to take it.
 	}
 }

@@ -94,7 +94,8 @@ var errPiece = errors.New("the stored entry is incomplete")
 
 // DeleteRange implements raft.LogStore.
 func (p pieces) DeleteRange(first, last uint64) error {
-	if last = min(last, maxIndex); first > last {
+	last = min(last, maxIndex)
+	if first > last {
 		return nil
 	}
 	return p.BoltStore.DeleteRange(pieceIndex(first, 0), pieceIndex(last, 1<<pieceBits-1))

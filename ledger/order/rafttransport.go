@@ -299,7 +299,8 @@ var errIgnored = errors.New("this member is temporarily ignoring the sender")
 func (t *transport) exclude(members []string, from time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.excluded, t.ignoreFrom = members, from
+	t.excluded = members
+	t.ignoreFrom = from
 }
 
 // mayLead reports whether a member is neither excluded nor banned.

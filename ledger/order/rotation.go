@@ -114,13 +114,15 @@ func (t *rotation) open(now time.Time, s observation, sealed uint64) {
 // step updates the exclusion. It is called about once per heartbeat.
 func (t *rotation) step(now time.Time, s observation) {
 	if s.leader != "" || s.term != t.term {
-		t.term, t.active = s.term, now
+		t.term = s.term
+		t.active = now
 	}
 	switch turn := uint64(now.UnixNano() / int64(turnFor*t.beat)); {
 	case len(s.members) == 1:
 		t.out = nil
 	case s.requested && turn != t.turn && !now.Before(t.next):
-		t.out, t.turn = choose(s.members, max(s.faults, 1), turn), turn
+		t.out = choose(s.members, max(s.faults, 1), turn)
+		t.turn = turn
 		t.active, t.from, t.until = now, now.Add(handOverFor*t.beat), now.Add(excludedFor*t.beat)
 	// The excluded members may be needed, because another is down or the members' clocks disagree about the turn.
 	case now.Sub(t.active) >= leaderlessFor*t.beat, now.After(t.until):

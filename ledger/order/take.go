@@ -196,7 +196,8 @@ func (b *filling) passesOver(s Sender) bool {
 // validate reports whether a transaction may go into the block now. If not, it has discarded the transaction, or moved
 // it to its new sender. It releases the queue's lock during the check.
 func (b *filling) validate(leaf *flow) (bool, error) {
-	q, it := b.queue, *leaf.item
+	q := b.queue
+	it := *leaf.item
 	sender, err := b.checkUnlocked(it)
 	switch {
 	case errors.Is(err, ErrExpired):
@@ -209,7 +210,8 @@ func (b *filling) validate(leaf *flow) (bool, error) {
 	case q.leaves[it.ID] != leaf: // It was evicted during the check.
 	case sender != it.Sender:
 		moved := it
-		moved.Sender, moved.OldestAt = sender, ""
+		moved.Sender = sender
+		moved.OldestAt = ""
 		q.remove(it.ID)
 		q.insert(moved)
 	default:

@@ -20,9 +20,11 @@ type Candidate struct {
 // AllowCandidates replaces the list of candidates, and closes the connections that the new list does not allow. Several
 // candidates may have the same name.
 func (n *Network) AllowCandidates(list []Candidate) {
-	candidates, admitted := map[string]Candidate{}, Candidate{}
+	candidates := map[string]Candidate{}
+	admitted := Candidate{}
 	for _, c := range list {
-		if candidates[c.Key] = c; c.Admitted {
+		candidates[c.Key] = c
+		if c.Admitted {
 			admitted = c
 		}
 	}
@@ -34,8 +36,10 @@ func (n *Network) AllowCandidates(list []Candidate) {
 	if maps.Equal(candidates, n.candidates) {
 		return
 	}
-	before, former := n.candidates, n.admitted
-	n.candidates, n.admitted = candidates, admitted
+	before := n.candidates
+	former := n.admitted
+	n.candidates = candidates
+	n.admitted = admitted
 	if former != admitted && n.announcingKey(former.Name) == "" {
 		delete(n.announced, former.Name)
 	}

@@ -72,7 +72,8 @@ func (n *Network) dial(ctx context.Context, protocol, member string, proved bool
 // second helps if both ends have moved. An address that has just failed comes last, because it may use up the time
 // limit again. The caller must hold n.mu.
 func (n *Network) addressesOf(member string) []string {
-	announced, configured := n.announced[member].Address, n.addresses[member]
+	announced := n.announced[member].Address
+	configured := n.addresses[member]
 	switch {
 	case announced == "" && configured == "":
 		return nil
@@ -110,9 +111,11 @@ func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 		_ = raw.Close()
 		return nil, net.ErrClosed
 	}
-	cfg, member := n.clientTLS(to.protocol, to.key), to.to
+	cfg := n.clientTLS(to.protocol, to.key)
+	member := to.to
 	if to.key == "" {
-		cfg.VerifyConnection, member = nil, ""
+		cfg.VerifyConnection = nil
+		member = ""
 	}
 	c := &Conn{Conn: tls.Client(raw, cfg), peer: member, protocol: to.protocol, n: n, raw: raw}
 	err = c.HandshakeContext(ctx)

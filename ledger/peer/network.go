@@ -253,7 +253,8 @@ func (n *Network) addOwnKey(wanted []byte) bool {
 			return false
 		}
 		n.mu.Lock()
-		if n.certs.Store(spki, cert); n.keys[n.self] == spki {
+		n.certs.Store(spki, cert)
+		if n.keys[n.self] == spki {
 			n.cert = cert
 		}
 		n.mu.Unlock()
@@ -268,7 +269,10 @@ func (n *Network) addOwnKey(wanted []byte) bool {
 func (n *Network) FollowIf(set, before *ledger.MemberSet, current func() bool) (bool, error) {
 	missing := n.CheckOwnKey(set)
 	n.mu.Lock()
-	keys, names, cert, followed := n.keys, n.names, n.cert, n.followed
+	keys := n.keys
+	names := n.names
+	cert := n.cert
+	followed := n.followed
 	n.missing = missing
 	n.mu.Unlock()
 	if missing != nil {
@@ -283,7 +287,10 @@ func (n *Network) FollowIf(set, before *ledger.MemberSet, current func() bool) (
 	}
 	n.mu.Lock()
 	if n.followed == set {
-		n.keys, n.names, n.cert, n.followed = keys, names, cert, followed
+		n.keys = keys
+		n.names = names
+		n.cert = cert
+		n.followed = followed
 	}
 	n.mu.Unlock()
 	n.closeRetired() // members of the rejected set may have connected in the meantime
@@ -320,13 +327,15 @@ func (n *Network) AllowPending(set *ledger.MemberSet) {
 }
 
 func (n *Network) follow(set, before *ledger.MemberSet) error {
-	keys, names := map[string]string{}, map[string]string{}
+	keys := map[string]string{}
+	names := map[string]string{}
 	for _, m := range set.Members {
 		key := string(m.Keys[ledger.KeyTLS])
 		if other, twice := names[key]; twice || key == "" {
 			return fmt.Errorf("peer: TLS key of %q is missing or the same as that of %q", m.Name, other)
 		}
-		keys[m.Name], names[key] = key, m.Name
+		keys[m.Name] = key
+		names[key] = m.Name
 	}
 	if before != nil {
 		for _, m := range before.Members {
@@ -340,7 +349,9 @@ func (n *Network) follow(set, before *ledger.MemberSet) error {
 	if cert, has := n.certs.Load(keys[n.self]); has {
 		n.cert = cert.(tls.Certificate)
 	}
-	n.keys, n.names, n.followed = keys, names, set
+	n.keys = keys
+	n.names = names
+	n.followed = set
 	return nil
 }
 

@@ -58,7 +58,8 @@ func (r answerRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	r.n.mu.Lock()
 	defer r.n.mu.Unlock()
-	member, now := req.URL.Hostname(), time.Now()
+	member := req.URL.Hostname()
+	now := time.Now()
 	if now.Sub(r.n.answered[member]) > r.n.silentAfter {
 		r.n.asked[member] = now // One of the two has just come back, so the member gets time for a request of its own.
 	}

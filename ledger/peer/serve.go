@@ -112,10 +112,12 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	if n.ctx.Err() != nil {
 		return nil, nil, net.ErrClosed
 	}
-	c, limit := &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}, maxAccepted
+	c := &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}
+	limit := maxAccepted
 	member, _ := n.memberWith(key)
 	if member == "" {
-		c.candidate, limit = key, maxAcceptedOfCandidate
+		c.candidate = key
+		limit = maxAcceptedOfCandidate
 	}
 	have := 0
 	for _, m := range n.open {
@@ -155,11 +157,15 @@ func (t *logThrottle) allow(message string, now time.Time) (allowed bool, unlogg
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if minute := now.Unix() / 60; minute != t.minute || t.logged == nil {
-		t.minute, t.logged = minute, map[string]bool{}
+		t.minute = minute
+		t.logged = map[string]bool{}
 	}
-	allowed, unlogged = !t.logged[message] && len(t.logged) < maxRefusals, t.unlogged
-	if t.unlogged++; allowed {
-		t.logged[message], t.unlogged = true, 0
+	allowed = !t.logged[message] && len(t.logged) < maxRefusals
+	unlogged = t.unlogged
+	t.unlogged++
+	if allowed {
+		t.logged[message] = true
+		t.unlogged = 0
 	}
 	return allowed, unlogged
 }

@@ -100,7 +100,8 @@ func (n *Network) named(key string) (name string, current bool) {
 
 // memberWith is like named. The caller must hold n.mu.
 func (n *Network) memberWith(key string) (name string, current bool) {
-	if name = n.names[key]; name == "" {
+	name = n.names[key]
+	if name == "" {
 		for member, incoming := range n.incoming {
 			if incoming == key {
 				return member, false

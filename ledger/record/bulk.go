@@ -83,8 +83,11 @@ func (k *Key) ApplyBulkRevocations(revocations func(target []byte) ([]BulkRevoca
 			}
 		}
 		if first != nil && t.Status != ledger.Revoked {
-			t.Status, t.Cause, t.Since, t.Reason, t.Authority = ledger.Revoked, first.LogIndex, first.Time,
-				first.Reason, first.Authority
+			t.Status = ledger.Revoked
+			t.Cause = first.LogIndex
+			t.Since = first.Time
+			t.Reason = first.Reason
+			t.Authority = first.Authority
 		}
 	}
 	return nil

@@ -43,9 +43,13 @@ func (p *Publication) Encode() []byte {
 // append appends the record's encoding.
 func (w *keyWire) append(b []byte) []byte {
 	// The fields must come in the order of their CBOR keys, and be omitted exactly when the general codec omits them.
-	start, pairs := len(b), byte(1)
+	start := len(b)
+	pairs := byte(1)
 	b = append(b, fastcbor.Map)
-	pair := func(key byte) { pairs, b = pairs+1, append(b, key) }
+	pair := func(key byte) {
+		pairs = pairs + 1
+		b = append(b, key)
+	}
 	if !w.HolderID.IsZero() {
 		pair(1)
 		b = fastcbor.AppendBytes(b, w.HolderID[:])
@@ -66,7 +70,8 @@ func (w *keyWire) append(b []byte) []byte {
 		pair(5)
 		b = fastcbor.AppendBytes(fastcbor.AppendUint(append(b, fastcbor.Array|8), w.Activation.LogIndex),
 			w.Activation.By[:])
-		if b = append(w.Activation.EntryStatus.append(b), fastcbor.True); !w.Activation.Independent {
+		b = append(w.Activation.EntryStatus.append(b), fastcbor.True)
+		if !w.Activation.Independent {
 			b[len(b)-1] = fastcbor.False
 		}
 	}
@@ -138,7 +143,8 @@ func (r *Device) DecodeCanonical(data []byte) bool { return decodeLogIndex(data,
 
 // DecodeCanonical is the fast path of Decode. It reports whether data is the canonical encoding of a value.
 func (c *CertID) DecodeCanonical(data []byte) bool {
-	if c.Digests = nil; decodeLogIndex(data, &c.LogIndex) {
+	c.Digests = nil
+	if decodeLogIndex(data, &c.LogIndex) {
 		return true
 	}
 	r := fastcbor.Reader{Rest: data}

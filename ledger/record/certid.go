@@ -58,9 +58,12 @@ func CertIDAlgorithms() map[uint8]crypto.Hash {
 
 // hashCertIDs returns the hashes of a certificate's CertIDs, in the order of CertIDAlgorithms.
 func hashCertIDs(name, keyBits, serial []byte) [3]ledger.Hash {
-	name1, key1 := sha1.Sum(name), sha1.Sum(keyBits)
-	name256, key256 := sha256.Sum256(name), sha256.Sum256(keyBits)
-	name384, key384 := sha512.Sum384(name), sha512.Sum384(keyBits)
+	name1 := sha1.Sum(name)
+	key1 := sha1.Sum(keyBits)
+	name256 := sha256.Sum256(name)
+	key256 := sha256.Sum256(keyBits)
+	name384 := sha512.Sum384(name)
+	key384 := sha512.Sum384(keyBits)
 	return [3]ledger.Hash{
 		hashCertID(name1[:], key1[:], serial),
 		hashCertID(name256[:], key256[:], serial),
@@ -71,7 +74,8 @@ func hashCertIDs(name, keyBits, serial []byte) [3]ledger.Hash {
 // NewCertIDs returns the records of the kind KindCertID that index the certificate at a log index. name is its
 // issuer's Name in DER, keyBits is the content of the issuer key's BIT STRING, and serial is the content octets.
 func NewCertIDs(get Getter, name, keyBits, serial []byte, index uint64) ([]Record, error) {
-	hashes, r := hashCertIDs(name, keyBits, serial), CertID{LogIndex: index}
+	hashes := hashCertIDs(name, keyBits, serial)
+	r := CertID{LogIndex: index}
 	if len(serial) >= minRandomSerial {
 		key := SerialKey(serial)
 		taken, err := get(KindCertID, key)

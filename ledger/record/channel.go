@@ -159,6 +159,7 @@ func ParseRuleKey(key []byte) (s ledger.RuleScope, from uint64, err error) {
 	if len(key) != ledger.RuleKeySize {
 		return s, 0, fmt.Errorf("invalid key size for a rule record: %d bytes", len(key))
 	}
-	s.Profile, s.Organisation = binary.BigEndian.Uint64(key), ledger.OrgID(key[8:24])
+	s.Profile = binary.BigEndian.Uint64(key)
+	s.Organisation = ledger.OrgID(key[8:24])
 	return s, ^binary.BigEndian.Uint64(key[24:]), nil
 }

@@ -91,7 +91,8 @@ func (c *MainChunk) Update(number uint64, next ledger.Chunk, continuations ledge
 			next.Set(i, ledger.Revoked)
 		}
 	}
-	c.Statuses, c.Continuations = next, continuations
+	c.Statuses = next
+	c.Continuations = continuations
 }
 
 // Status returns the certificate's status at a time. It is NoStatus if the status has lapsed or was never relayed, or

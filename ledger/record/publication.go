@@ -199,7 +199,8 @@ func (k *Key) Encode() []byte {
 	for i, c := range k.Certificates {
 		s := statusWire{LogIndex: c.LogIndex, EntryStatus: c.EntryStatus}
 		if c.Cause == c.LogIndex && c.Since == c.Published {
-			s.Cause, s.Since = 0, 0
+			s.Cause = 0
+			s.Since = 0
 		}
 		w.Certificates[i] = s
 	}
@@ -260,7 +261,8 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 			return nil, fmt.Errorf("%w: entry %d published another key", ErrBadRecord, s.LogIndex)
 		}
 		if s.Cause == 0 {
-			s.Cause, s.Since = p.LogIndex, p.Published
+			s.Cause = p.LogIndex
+			s.Since = p.Published
 		}
 		k.Owner, k.Device = p.Owner, p.Device // the same in all publications of a key
 		k.Certificates[i] = CertificateInfo{

@@ -64,7 +64,8 @@ func HeldID(get Getter, key ledger.Hash, holder ledger.OrgID) (id ledger.Hash, f
 		case w.Activation != nil && w.Activation.Status != ledger.Revoked:
 			return candidate, true, nil
 		case !found:
-			id, found = candidate, true
+			id = candidate
+			found = true
 		}
 	}
 	return id, found, nil

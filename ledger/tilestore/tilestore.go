@@ -97,7 +97,8 @@ func Open(fsys vfs.FS, root, dir string, size uint64) (*Store, error) {
 // the edge file. If a crash happened after the bundle was completed but before the index committed, they are in the
 // full bundle.
 func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
-	number, want := size/tlog.TileWidth, int(size%tlog.TileWidth)
+	number := size / tlog.TileWidth
+	want := int(size % tlog.TileWidth)
 	if want == 0 {
 		return nil, nil
 	}
@@ -232,7 +233,8 @@ func (t *Store) write(newEntries [][]byte, files []durablefs.File) error {
 // entries.
 func (t *Store) complete(tiles []durablefs.File) error {
 	n := len(t.entries) / tlog.TileWidth
-	bundles, errs := make([]durablefs.File, n), make([]error, n)
+	bundles := make([]durablefs.File, n)
+	errs := make([]error, n)
 	// A block waits for this function, so the bundles are compressed while the disk syncs the hash tiles.
 	var compressing sync.WaitGroup
 	for i := range n {

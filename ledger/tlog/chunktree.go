@@ -132,10 +132,13 @@ func (t *ChunkTree) descend(i uint64, visit func(sibling Hash)) Hash {
 		k := split(n)
 		if i < k {
 			visit(node.right.hash)
-			node, n = node.left, k
+			node = node.left
+			n = k
 		} else {
 			visit(node.left.hash)
-			node, n, i = node.right, n-k, i-k
+			node = node.right
+			n = n - k
+			i = i - k
 		}
 	}
 	return node.hash

@@ -122,7 +122,8 @@ func (p *Policy) check() error {
 		if cosigners[w.Key.Name] {
 			return fmt.Errorf("two witnesses have keys named %s", w.Key.Name)
 		}
-		names[w.Name], cosigners[w.Key.Name] = true, true
+		names[w.Name] = true
+		cosigners[w.Key.Name] = true
 	}
 	return nil
 }
@@ -188,7 +189,8 @@ func (p *Policy) Format() []byte {
 	for _, l := range p.Logs {
 		line("log", l.Key.String(), l.URL)
 	}
-	group, members := "members", make([]string, 0, len(p.Witnesses))
+	group := "members"
+	members := make([]string, 0, len(p.Witnesses))
 	for _, w := range p.Witnesses {
 		line("witness", w.Name, w.Key.String(), w.URL)
 		members = append(members, w.Name)

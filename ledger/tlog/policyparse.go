@@ -126,7 +126,9 @@ func (p *policyParser) defineGroup(args []string) error {
 	if p.group != "" {
 		return errors.New("a second group: only one, of all witnesses, is accepted")
 	}
-	name, k, members := args[0], args[1], args[2:]
+	name := args[0]
+	k := args[1]
+	members := args[2:]
 	if err := p.checkNew(name); err != nil {
 		return err
 	}
@@ -150,7 +152,8 @@ func (p *policyParser) defineGroup(args []string) error {
 		}
 		p.threshold = int(n)
 	}
-	p.group, p.members = name, members
+	p.group = name
+	p.members = members
 	return nil
 }
 

@@ -84,7 +84,8 @@ func parseProof(data []byte) (*Proof, error) {
 			if err != nil {
 				return nil, fmt.Errorf("extra line: %w", err)
 			}
-			p.Extra, lines = extra, lines[1:]
+			p.Extra = extra
+			lines = lines[1:]
 		}
 	}
 	if len(lines) == 0 || !strings.HasPrefix(lines[0], "index ") {
@@ -95,7 +96,8 @@ func parseProof(data []byte) (*Proof, error) {
 		return nil, fmt.Errorf("%.60q does not give an index below 2^63-1", lines[0])
 	}
 	p.Index = index
-	if lines = lines[1:]; len(lines) > MaxPath {
+	lines = lines[1:]
+	if len(lines) > MaxPath {
 		return nil, fmt.Errorf("a path of %d hashes, at most %d are allowed", len(lines), MaxPath)
 	}
 	for i, line := range lines {

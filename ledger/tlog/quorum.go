@@ -108,7 +108,8 @@ func (r *cachingVerifier) Verify(note []byte) (*Verified, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.note, r.last = bytes.Clone(note), v
+	r.note = bytes.Clone(note)
+	r.last = v
 	return v, nil
 }
 

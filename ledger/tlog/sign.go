@@ -58,7 +58,8 @@ func VerifyCosignature(c Checkpoint, v VKey, s Signature) (time uint64, ok bool)
 	if !v.matches(s) || len(s.Bytes) < timeSize {
 		return 0, false
 	}
-	time, sig := binary.BigEndian.Uint64(s.Bytes), s.Bytes[timeSize:]
+	time = binary.BigEndian.Uint64(s.Bytes)
+	sig := s.Bytes[timeSize:]
 	switch v.Type {
 	case TypeCosignature:
 		ok = len(v.Public) == ed25519.PublicKeySize && ed25519.Verify(v.Public, cosigned(c, time), sig)

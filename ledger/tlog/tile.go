@@ -115,7 +115,8 @@ func ParseTilePath(path string) (Tile, error) {
 		if err != nil || w < 1 || w >= TileWidth {
 			return Tile{}, malformed
 		}
-		t.Width, rest = int(w), index
+		t.Width = int(w)
+		rest = index
 	}
 	for element := range strings.SplitSeq(rest, "/") {
 		n, err := strconv.ParseUint(strings.TrimPrefix(element, "x"), 10, 16)

@@ -295,7 +295,8 @@ func (out *Event) describeLifecycle(step ledger.LifecycleStep, op *ledger.OpEntr
 			return err
 		}
 		id := e.TargetOf(cert.SPKI)
-		event.NewKey, event.OldKey = hex.EncodeToString(id[:]), len(a.SPKI) > 0
+		event.NewKey = hex.EncodeToString(id[:])
+		event.OldKey = len(a.SPKI) > 0
 		out.Publication = describePublication(ledger.PublicationOf(a), op)
 	}
 	if evidence != nil {

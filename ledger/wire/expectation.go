@@ -28,16 +28,21 @@ func Expect(info *record.CertificateInfo, cert *profile.Certificate, asOf, now t
 	if now.Before(asOf) {
 		now = asOf // the local clock is behind
 	}
-	code, ocsp := reason.UnknownCertificate, "unknown"
+	code := reason.UnknownCertificate
+	ocsp := "unknown"
 	if info != nil && cert != nil {
-		code, ocsp = reason.Accepted, "good"
+		code = reason.Accepted
+		ocsp = "good"
 		switch t := now.Unix(); {
 		case info.Status == ledger.Revoked:
-			code, ocsp = reason.RevokedCertificate, "revoked, "+ledger.ReasonName(info.Reason)
+			code = reason.RevokedCertificate
+			ocsp = "revoked, " + ledger.ReasonName(info.Reason)
 		case info.Status == ledger.Suspended && now.Sub(asOf) > MaxAge:
-			code, ocsp = reason.Stale, onHold
+			code = reason.Stale
+			ocsp = onHold
 		case info.Status == ledger.Suspended:
-			code, ocsp = reason.SuspendedCert, onHold
+			code = reason.SuspendedCert
+			ocsp = onHold
 		case now.Sub(asOf) > MaxAge:
 			code = reason.Stale
 		case t < cert.NotBefore:

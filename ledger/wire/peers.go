@@ -35,7 +35,8 @@ type Reachability struct {
 
 // ReachabilityOf returns the reachability of a member set, given the sorted names of its unreachable members.
 func ReachabilityOf(set *ledger.MemberSet, unreachable []string) Reachability {
-	members, quorum := len(set.Members), int(set.Quorum)
+	members := len(set.Members)
+	quorum := int(set.Quorum)
 	return Reachability{Members: members, Quorum: quorum, Unreachable: unreachable,
 		MayFail: members - len(unreachable) - quorum}
 }

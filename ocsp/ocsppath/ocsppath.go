@@ -55,6 +55,7 @@ func Find(path string) (encoded string, ok bool) {
 // WithPath returns a copy of a request with another path.
 func WithPath(req *http.Request, path string) *http.Request {
 	out := req.Clone(req.Context())
-	out.URL.Path, out.URL.RawPath = path, ""
+	out.URL.Path = path
+	out.URL.RawPath = ""
 	return out
 }

@@ -114,7 +114,8 @@ func (m *machine) iterate(v starlark.Value) iter.Seq[starlark.Value] {
 		it := iterable.Iterate()
 		defer it.Done()
 		for x := starlark.Value(nil); it.Next(&x); {
-			if m.charge(elementWork); !yield(x) {
+			m.charge(elementWork)
+			if !yield(x) {
 				return
 			}
 		}
@@ -146,7 +147,8 @@ func zip(m *machine, a arguments) starlark.Value {
 	var columns []starlark.Tuple
 	n := 0
 	for i, v := range a.all() {
-		if columns = append(columns, m.elements(v)); i == 0 || len(columns[i]) < n {
+		columns = append(columns, m.elements(v))
+		if i == 0 || len(columns[i]) < n {
 			n = len(columns[i])
 		}
 	}
@@ -210,7 +212,8 @@ func sorted(m *machine, a arguments) starlark.Value {
 	a.unpack("x", &x, "key?", &key, "reverse?", &reverse)
 	elements := m.elements(x)
 	m.allocateList(3 * len(elements))
-	items, merged := make([]keyed, len(elements)), make([]keyed, len(elements))
+	items := make([]keyed, len(elements))
+	merged := make([]keyed, len(elements))
 	for i, v := range elements {
 		items[i] = m.withKey(v, key)
 	}
@@ -220,12 +223,15 @@ func sorted(m *machine, a arguments) starlark.Value {
 	}
 	for width := 1; width < len(items); width *= 2 {
 		for start := 0; start < len(items); start += 2 * width {
-			middle, end := min(start+width, len(items)), min(start+2*width, len(items))
+			middle := min(start+width, len(items))
+			end := min(start+2*width, len(items))
 			for i, j, k := start, middle, start; k < end; k++ {
 				if i == middle || j < end && outOfOrder(items[i], items[j]) {
-					merged[k], j = items[j], j+1
+					merged[k] = items[j]
+					j = j + 1
 				} else {
-					merged[k], i = items[i], i+1
+					merged[k] = items[i]
+					i = i + 1
 				}
 			}
 		}
@@ -310,7 +316,8 @@ func listMethods() map[string]builtinFunc {
 // shiftList calls a method of the library that may move all elements of a list.
 func shiftList(m *machine, a arguments) starlark.Value {
 	list := a.receiver.(*starlark.List)
-	if m.allocate(elementSize); a.function != "pop" || len(a.positional) > 0 {
+	m.allocate(elementSize)
+	if a.function != "pop" || len(a.positional) > 0 {
 		m.charge(list.Len() / 4)
 	}
 	return m.delegate(m.must(list.Attr(a.function)), a)
@@ -324,7 +331,8 @@ func findInList(m *machine, a arguments) starlark.Value {
 	if a.function == "index" {
 		return starlark.MakeInt(i)
 	}
-	a.function, a.positional = "pop", starlark.Tuple{starlark.MakeInt(i)}
+	a.function = "pop"
+	a.positional = starlark.Tuple{starlark.MakeInt(i)}
 	shiftList(m, a)
 	return starlark.None
 }

@@ -95,7 +95,8 @@ func (m *machine) argumentFields(fn *starlark.Function, declared []contract.Fiel
 		}
 		f := declared[j]
 		f.Optional = f.Optional || fn.ParamDefault(i) != nil
-		fields, declared = append(fields, f), slices.Delete(declared, j, j+1)
+		fields = append(fields, f)
+		declared = slices.Delete(declared, j, j+1)
 	}
 	if len(declared) > 0 {
 		m.failf("%s has no parameter %s", fn.Name(), declared[0].Name)
@@ -134,9 +135,11 @@ func (m *machine) fields(pairs []starlark.Tuple, depth int) (fields []contract.F
 		if name == "" || len(name) > maxIdentifier || clip(name, len(name)) != name {
 			m.failf("a field's name is a string of 1 to %d bytes", maxIdentifier)
 		}
-		f, t := contract.Field{Name: name}, pair[1]
+		f := contract.Field{Name: name}
+		t := pair[1]
 		if o, ok := t.(*object); ok && o.kind == optionalKind {
-			f.Optional, t = true, m.declarer.optionals[o]
+			f.Optional = true
+			t = m.declarer.optionals[o]
 		}
 		f.Type = m.typeOf(name, t, depth)
 		fields = append(fields, f)
@@ -145,7 +148,8 @@ func (m *machine) fields(pairs []starlark.Tuple, depth int) (fields []contract.F
 }
 
 func (m *machine) typeOf(field string, v starlark.Value, depth int) contract.Type {
-	if m.declarer.types++; m.declarer.types > maxTypes || depth > maxTypeDepth {
+	m.declarer.types++
+	if m.declarer.types > maxTypes || depth > maxTypeDepth {
 		m.failf("the declared types are too large or too deeply nested")
 	}
 	switch v := v.(type) {

@@ -98,7 +98,8 @@ func (d *dict) find(id dictKey) int {
 }
 
 func (d *dict) reindex() {
-	if d.index = nil; len(d.entries) > smallDict {
+	d.index = nil
+	if len(d.entries) > smallDict {
 		d.index = make(map[dictKey]int, len(d.entries))
 		for i, e := range d.entries {
 			d.index[e.id] = i
@@ -147,7 +148,8 @@ func (d *dict) SetKey(key, value starlark.Value) error {
 		d.entries[i].value = value
 		return nil
 	}
-	if d.entries = append(d.entries, entry{id, key, value}); d.index != nil {
+	d.entries = append(d.entries, entry{id, key, value})
+	if d.index != nil {
 		d.index[id] = len(d.entries) - 1
 	} else {
 		d.reindex()

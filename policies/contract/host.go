@@ -76,7 +76,8 @@ func (m *machine) parameter(declared *object, name string) starlark.Value {
 	}
 	if m.parameters == nil {
 		data := ask(arguments{m: m, function: "a parameter"}, contract.Host.Context).Parameters
-		if m.parameters, _ = m.decode(data).(*dict); m.parameters == nil {
+		m.parameters, _ = m.decode(data).(*dict)
+		if m.parameters == nil {
 			m.parameters = m.newDict()
 		}
 		m.parameters.Freeze()
@@ -117,7 +118,8 @@ func emit(m *machine, a arguments) starlark.Value {
 	var name string
 	var value starlark.Value = starlark.None
 	if len(a.named) > 0 {
-		value, a.named = m.updateFrom(m.newDict(), arguments{named: a.named}), nil
+		value = m.updateFrom(m.newDict(), arguments{named: a.named})
+		a.named = nil
 		a.unpack("name", &name)
 	} else {
 		a.unpack("name", &name, "value?", &value)
@@ -192,27 +194,32 @@ func (m *machine) scan(a arguments, prefix, after string, limit int, visit func(
 		size := min(limit, scanBatch)
 		batch := ask(a, func(contract.Host) (batch []storedValue) {
 			for key, data := range m.query.Scan(prefix, after) {
-				if batch = append(batch, storedValue{key, bytes.Clone(data)}); len(batch) == size {
+				batch = append(batch, storedValue{key, bytes.Clone(data)})
+				if len(batch) == size {
 					break
 				}
 			}
 			return batch
 		})
 		for _, stored := range batch {
-			if m.read(len(stored.data)); !visit(stored) {
+			m.read(len(stored.data))
+			if !visit(stored) {
 				return
 			}
 		}
 		if len(batch) < size {
 			return
 		}
-		after, limit = batch[size-1].key, limit-size
+		after = batch[size-1].key
+		limit = limit - size
 	}
 }
 
 func stateScan(m *machine, a arguments) starlark.Value {
 	m.needQuery(a)
-	prefix, after, limit := "", "", math.MaxInt32
+	prefix := ""
+	after := ""
+	limit := math.MaxInt32
 	a.unpack("prefix", &prefix, "after?", &after, "limit?", &limit)
 	var pairs []starlark.Value
 	m.scan(a, prefix, after, limit, func(stored storedValue) bool {

@@ -107,7 +107,8 @@ func (m *machine) binary(op syntax.Token, x, y starlark.Value) starlark.Value {
 	format, isString := x.(starlark.String)
 	switch {
 	case xIsInt && yIsInt:
-		wi, wj := words(i), words(j)
+		wi := words(i)
+		wj := words(j)
 		m.charge(2*(wi+wj) + wi*wj/16)
 		return m.checkInteger(m.must(starlark.Binary(op, x, y)))
 	case op == syntax.PERCENT && isString:
@@ -176,7 +177,8 @@ func (m *machine) equal(x, y starlark.Value, depth int) bool {
 		return m.compare(x, y, depth) == 0
 	case *starlark.List, starlark.Tuple:
 		m.descend(depth)
-		a, b := x.(starlark.Indexable), y.(starlark.Indexable)
+		a := x.(starlark.Indexable)
+		b := y.(starlark.Indexable)
 		same := a.Len() == b.Len()
 		for i := 0; same && i < a.Len(); i++ {
 			same = m.equal(a.Index(i), b.Index(i), depth+1)
@@ -219,7 +221,8 @@ func (m *machine) compare(x, y starlark.Value, depth int) int {
 		case starlark.Bool:
 			return cmp.Compare(x.String(), y.String())
 		case *starlark.List, starlark.Tuple:
-			a, b := x.(starlark.Indexable), y.(starlark.Indexable)
+			a := x.(starlark.Indexable)
+			b := y.(starlark.Indexable)
 			for i := range min(a.Len(), b.Len()) {
 				if !m.equal(a.Index(i), b.Index(i), depth+1) {
 					return m.compare(a.Index(i), b.Index(i), depth+1)
@@ -268,15 +271,21 @@ func slice(m *machine, a arguments) starlark.Value {
 		m.check(err)
 		return i
 	}
-	n, step := starlark.Len(x), 1
+	n := starlark.Len(x)
+	step := 1
 	if v := a.positional[3]; v != starlark.None {
-		if step = bound(v); step == 0 {
+		step = bound(v)
+		if step == 0 {
 			m.failf("zero is not a valid slice step")
 		}
 	}
-	ends, lowest, highest := [2]int{0, n}, 0, n
+	ends := [2]int{0, n}
+	lowest := 0
+	highest := n
 	if step < 0 {
-		ends, lowest, highest = [2]int{n - 1, -1}, -1, n-1
+		ends = [2]int{n - 1, -1}
+		lowest = -1
+		highest = n - 1
 	}
 	for k, v := range a.positional[1:3] {
 		if v != starlark.None {
@@ -291,7 +300,8 @@ func slice(m *machine, a arguments) starlark.Value {
 		ends[1] = ends[0]
 	}
 	length := (ends[1]-ends[0])/step + 1
-	if m.allocateLike(x, length); step != 1 {
+	m.allocateLike(x, length)
+	if step != 1 {
 		m.allocateLike(x, length) // The library grows the result step by step.
 		m.charge(length / 4)
 	}
@@ -304,7 +314,8 @@ var methods = map[string]map[string]builtinFunc{
 }
 
 func getAttribute(m *machine, a arguments) starlark.Value {
-	x, name := a.positional[0], string(a.positional[1].(starlark.String))
+	x := a.positional[0]
+	name := string(a.positional[1].(starlark.String))
 	switch x := x.(type) {
 	case *certificate:
 		return m.fact(x, name)

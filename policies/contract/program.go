@@ -35,7 +35,9 @@ func (p *program) Call(h contract.CommandHost, command string, args []byte) (res
 		return nil, fmt.Errorf("%w: %+.40q", contract.ErrUnknownFunction, command)
 	}
 	m := newMachine(0, maxCallMemory)
-	m.host, m.command, m.print = h, h, p.print
+	m.host = h
+	m.command = h
+	m.print = p.print
 	err = m.run(func() {
 		data := m.encode(p.invoke(m, f, args))
 		if len(data) > contract.MaxResult {
@@ -52,7 +54,9 @@ func (p *program) Query(h contract.QueryHost, query string, args []byte, page co
 		return nil, "", fmt.Errorf("%w: %+.40q", contract.ErrUnknownFunction, query)
 	}
 	m := newMachine(0, maxQueryMemory)
-	m.host, m.query, m.print = h, h, p.print
+	m.host = h
+	m.query = h
+	m.print = p.print
 	var result []byte
 	var next string
 	err := m.run(func() {
@@ -116,7 +120,9 @@ func (m *machine) pageOfKeys(prefix string, item starlark.Value, after string, l
 		panic(abort{errCursor})
 	}
 	var items []starlark.Value
-	next, scanned, size := "", 0, 0
+	next := ""
+	scanned := 0
+	size := 0
 	m.scan(arguments{m: m}, prefix, after, maxPageScan+1, func(stored storedValue) bool {
 		if len(items) == limit || scanned == maxPageScan || size > contract.MaxEncoded/4 {
 			next = after
@@ -129,7 +135,9 @@ func (m *machine) pageOfKeys(prefix string, item starlark.Value, after string, l
 		if v != starlark.None {
 			items = append(items, v)
 		}
-		after, scanned, size = stored.key, scanned+1, size+len(stored.data)
+		after = stored.key
+		scanned = scanned + 1
+		size = size + len(stored.data)
 		return true
 	})
 	return starlark.NewList(items), next

@@ -45,7 +45,8 @@ func rejectf(pos syntax.Position, format string, args ...any) {
 func (r *rewriter) enter(n syntax.Node) {
 	r.cost.work++
 	r.nodes++
-	if r.depth++; r.depth > maxSyntaxDepth {
+	r.depth++
+	if r.depth > maxSyntaxDepth {
 		rejectf(syntax.Start(n), "the code is nested more than %d levels deep", maxSyntaxDepth)
 	}
 }
@@ -64,7 +65,8 @@ func (r *rewriter) measure(f func()) cost {
 
 // scope is like measure, for the inside of a function or comprehension.
 func (r *rewriter) scope(pos syntax.Position, f func()) cost {
-	if r.scopes++; r.scopes > maxScopeDepth {
+	r.scopes++
+	if r.scopes > maxScopeDepth {
 		rejectf(pos, "functions and comprehensions are nested more than %d levels deep", maxScopeDepth)
 	}
 	defer func() { r.scopes-- }()
@@ -286,11 +288,13 @@ func (r *rewriter) expr(e syntax.Expr) syntax.Expr {
 		c := r.function(e.Lambda, e.Params, func() { e.Body = r.expr(e.Body) })
 		e.Body = &syntax.BinaryExpr{X: toll(e.Lambda, c), OpPos: e.Lambda, Op: syntax.AND, Y: e.Body}
 	case *syntax.UnaryExpr:
-		if e.X = r.expr(e.X); e.Op != syntax.NOT {
+		e.X = r.expr(e.X)
+		if e.Op != syntax.NOT {
 			return callOf("$unary"+e.Op.String(), e.OpPos, e.X)
 		}
 	case *syntax.BinaryExpr:
-		if e.X, e.Y = r.expr(e.X), r.expr(e.Y); e.Op != syntax.AND && e.Op != syntax.OR {
+		e.X, e.Y = r.expr(e.X), r.expr(e.Y)
+		if e.Op != syntax.AND && e.Op != syntax.OR {
 			return callOf(operatorName(e.OpPos, e.Op), e.OpPos, e.X, e.Y)
 		}
 	case *syntax.IndexExpr:
@@ -339,7 +343,8 @@ func checkLiteral(l *syntax.Literal) {
 func (r *rewriter) slice(e *syntax.SliceExpr) syntax.Expr {
 	args := []syntax.Expr{r.expr(e.X)}
 	for _, bound := range []syntax.Expr{e.Lo, e.Hi, e.Step} {
-		if bound = r.expr(bound); bound == nil {
+		bound = r.expr(bound)
+		if bound == nil {
 			bound = &syntax.Ident{NamePos: e.Lbrack, Name: "$none"}
 		}
 		args = append(args, bound)
@@ -379,7 +384,8 @@ func (r *rewriter) comprehension(e *syntax.Comprehension) syntax.Expr {
 		for _, clause := range e.Clauses {
 			switch clause := clause.(type) {
 			case *syntax.ForClause:
-				if r.target(clause.Vars); clause != first {
+				r.target(clause.Vars)
+				if clause != first {
 					clause.X = r.expr(clause.X)
 				}
 			case *syntax.IfClause:
@@ -394,7 +400,8 @@ func (r *rewriter) comprehension(e *syntax.Comprehension) syntax.Expr {
 			clauses = append(clauses, &syntax.IfClause{If: loop.For, Cond: toll(loop.For, c)})
 		}
 	}
-	if e.Clauses = clauses; !e.Curly {
+	e.Clauses = clauses
+	if !e.Curly {
 		return e
 	}
 	e.Curly = false

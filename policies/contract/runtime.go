@@ -84,7 +84,8 @@ func (r *runtime) load(filename string, source []byte) (*program, error) {
 		return nil, err
 	}
 	d := &declarer{functions: map[string]*starlark.Function{}, optionals: map[*object]starlark.Value{}}
-	d.declaration.Commands, d.declaration.Queries = []contract.Function{}, []contract.Function{}
+	d.declaration.Commands = []contract.Function{}
+	d.declaration.Queries = []contract.Function{}
 	p := &program{functions: d.functions}
 	m := newMachine(contract.MaxCallWork, maxCallMemory)
 	m.declarer = d
@@ -98,7 +99,8 @@ func (r *runtime) load(filename string, source []byte) (*program, error) {
 			functions[name] = f
 		}
 		m.freeze(functions)
-		p.globals, p.declaration = globals, d.declaration
+		p.globals = globals
+		p.declaration = d.declaration
 		p.declaration.Doc = cleanDoc(doc)
 	})
 	if err != nil {

@@ -39,7 +39,8 @@ func RunTests(filename string, source, testSource []byte) ([]TestResult, error) 
 	if err != nil {
 		return nil, errors.New(describe(filename, filename, err))
 	}
-	names, m := maps.Clone(r.predeclared), newMachine(contract.MaxQueryWork, maxCallMemory)
+	names := maps.Clone(r.predeclared)
+	m := newMachine(contract.MaxQueryWork, maxCallMemory)
 	maps.Copy(names, deployed.globals)
 	m.thread.Load = r.loadLibrary
 	if err := m.run(func() { names = m.runFile(parse(testsName, testSource), names) }); err != nil {
@@ -283,13 +284,15 @@ func (t *tester) fails(m *machine, a arguments) starlark.Value {
 // ask runs the query (name, argument = value, ...), and joins all pages of a paged one.
 func (t *tester) ask(m *machine, a arguments) (name string, result any, err error) {
 	name = t.functionName(m, &a)
-	args, items := m.record(a.positional, a.named), []any{}
+	args := m.record(a.positional, a.named)
+	items := []any{}
 	for page := (contract.Page{Limit: 100}); ; {
 		out, err := t.ledger.Query(testedName, name, args, page)
 		if err != nil || !t.program.declaration.Query(name).Paged {
 			return name, out.Result, err
 		}
-		if items = append(items, out.Result.([]any)...); out.Next == "" {
+		items = append(items, out.Result.([]any)...)
+		if out.Next == "" {
 			return name, items, nil
 		}
 		page.After = out.Next

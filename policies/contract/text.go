@@ -115,7 +115,8 @@ func (m *machine) interpolate(format string, x starlark.Value) starlark.Value {
 	p := printer{m: m}
 	for {
 		text, rest, found := strings.Cut(format, "%")
-		if p.write(text); !found {
+		p.write(text)
+		if !found {
 			break
 		}
 		format = strings.TrimLeft(rest, "0123456789")
@@ -124,7 +125,8 @@ func (m *machine) interpolate(format string, x starlark.Value) starlark.Value {
 			m.failf("incomplete format, or a width of more than three digits")
 		}
 		verb := format[0]
-		if format = format[1:]; verb == '%' {
+		format = format[1:]
+		if verb == '%' {
 			p.write("%")
 			continue
 		}
@@ -171,7 +173,8 @@ func pad(text, width string) string {
 
 // formatString is the method format, with the fields {}, {0} and {name}.
 func formatString(m *machine, a arguments) starlark.Value {
-	format, next := string(a.receiver.(starlark.String)), 0
+	format := string(a.receiver.(starlark.String))
+	next := 0
 	m.chargeSearch(len(format), 0)
 	p := printer{m: m}
 	for {
@@ -181,7 +184,8 @@ func formatString(m *machine, a arguments) starlark.Value {
 			return starlark.String(p.String())
 		}
 		p.write(format[:i])
-		if format = format[i:]; len(format) > 1 && format[1] == format[0] {
+		format = format[i:]
+		if len(format) > 1 && format[1] == format[0] {
 			p.write(format[:1])
 			format = format[2:]
 			continue
@@ -190,7 +194,8 @@ func formatString(m *machine, a arguments) starlark.Value {
 		if format[0] == '}' || !closed {
 			m.failf("format: unmatched brace")
 		}
-		if format = rest; field == "" {
+		format = rest
+		if field == "" {
 			field = strconv.Itoa(next)
 			next++
 		}
@@ -317,14 +322,16 @@ func classifyString(m *machine, a arguments) starlark.Value {
 	s := a.receiver.(starlark.String)
 	m.chargeSearch(len(s), 0)
 	return starlark.Bool(s != "" && !strings.ContainsFunc(string(s), func(c rune) bool {
-		digit, letter := '0' <= c && c <= '9', 'a' <= c|0x20 && c|0x20 <= 'z'
+		digit := '0' <= c && c <= '9'
+		letter := 'a' <= c|0x20 && c|0x20 <= 'z'
 		return !(digit && a.function != "isalpha" || letter && a.function != "isdigit")
 	}))
 }
 
 func changeCase(m *machine, a arguments) starlark.Value {
 	a.unpack()
-	s, first := a.receiver.(starlark.String), byte('a')
+	s := a.receiver.(starlark.String)
+	first := byte('a')
 	if a.function == "lower" {
 		first = 'A'
 	}

@@ -109,7 +109,8 @@ func Prompt(cmd *cobra.Command, value *string, question, suggestion string) erro
 // ask returns an error unless the user agrees to continue.
 func ask(ctx context.Context, in io.Reader, out io.Writer) error {
 	answer, _ := readAnswer(ctx, in, out, "Continue? [y/N] ") // An error counts as no.
-	if answer = strings.ToLower(answer); answer != "y" && answer != "yes" {
+	answer = strings.ToLower(answer)
+	if answer != "y" && answer != "yes" {
 		return errCancelled
 	}
 	return nil

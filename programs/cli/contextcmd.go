@@ -62,7 +62,8 @@ replace your file with a newer policy, they use that.`,
 			if _, exists := c.Contexts[name]; exists && !replace {
 				return "", input.Usage(fmt.Errorf("context %q already exists; pass --replace to overwrite it", name))
 			}
-			if c.add(name, saved); c.Current != name {
+			c.add(name, saved)
+			if c.Current != name {
 				return fmt.Sprintf("Saved context %s. To switch to it, run quorate context use %s", name, name), nil
 			}
 			return fmt.Sprintf("Saved context %s. It is the current context.", name), nil

@@ -109,7 +109,8 @@ func selectedContext(cmd *cobra.Command) (name string, saved savedContext, _ err
 	if err != nil {
 		return "", saved, err
 	}
-	if name = cmp.Or(f.Value.String(), c.Current); name != "" {
+	name = cmp.Or(f.Value.String(), c.Current)
+	if name != "" {
 		saved, err = c.named(name)
 	}
 	return name, saved, err

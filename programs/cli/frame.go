@@ -85,7 +85,8 @@ func frame(cmd *cobra.Command, jsonHelp string, run func(*cobra.Command, []strin
 	if cmd.Args == nil {
 		cmd.Args = cobra.NoArgs
 	}
-	cmd.Args, cmd.RunE = Args(cmd.Args), run
+	cmd.Args = Args(cmd.Args)
+	cmd.RunE = run
 	cmd.Flags().Bool("json", false, jsonHelp)
 	return cmd
 }

@@ -61,7 +61,8 @@ func fromDirectory(read CertificateReader, dir string, skipped io.Writer) iter.S
 		}
 		empty := true
 		for it, err := range fromFiles(read, files, skipped) {
-			if empty = false; !yield(it, err) {
+			empty = false
+			if !yield(it, err) {
 				return
 			}
 		}
@@ -150,7 +151,8 @@ func Batched(items iter.Seq2[client.Item, error], do func([]client.Item) error) 
 			}
 			return err
 		}
-		if batch = append(batch, it); len(batch) == ledger.MaxOperations {
+		batch = append(batch, it)
+		if len(batch) == ledger.MaxOperations {
 			if err := do(batch); err != nil {
 				return err
 			}

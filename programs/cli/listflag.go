@@ -42,7 +42,8 @@ func ChangeList(f *pflag.FlagSet, name string, list []string, whenEmpty ...strin
 	if len(list) == 0 {
 		list = whenEmpty
 	}
-	added, removed := listItems(f, name), listItems(f, "remove-"+name)
+	added := listItems(f, name)
+	removed := listItems(f, "remove-"+name)
 	if f.Changed(name) && len(added) == 0 || slices.Contains(added, "") {
 		return nil, input.BadFlag(name, "--%s is empty; to shorten the list, use --remove-%[1]s", name)
 	}

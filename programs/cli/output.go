@@ -117,7 +117,8 @@ func PrintCode(w io.Writer, prefix, code string) {
 	PrintSource(&escaped, prefix, strings.ReplaceAll(code, "\t", `\u0009`))
 	column := 0
 	for _, r := range escaped.String() {
-		if column += text.RuneWidth(r); r == '\n' {
+		column += text.RuneWidth(r)
+		if r == '\n' {
 			column = 0
 		} else if column > width {
 			out.WriteString("\n" + continuation)

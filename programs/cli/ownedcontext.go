@@ -84,7 +84,8 @@ func RedirectContexts(ctx context.Context, origin string, nodes []string, policy
 			return "", err
 		}
 		saved.Nodes = nodes
-		c.Contexts[name], last = saved, name
+		c.Contexts[name] = saved
+		last = name
 	}
 	if last == "" {
 		return "", nil

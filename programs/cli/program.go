@@ -34,7 +34,8 @@ func renameInExamples(cmd *cobra.Command, rename *strings.Replacer) {
 
 // setUpRoot gives the root command of a program the behaviour that all its commands share.
 func setUpRoot(root *cobra.Command) {
-	root.SilenceUsage, root.SilenceErrors = true, true
+	root.SilenceUsage = true
+	root.SilenceErrors = true
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		if err := refuseRootByConfig(cmd); err != nil {
 			return err

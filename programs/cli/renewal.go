@@ -99,7 +99,8 @@ func warningLog(cmd *cobra.Command) *slog.Logger {
 // contacts nodes renews the copy first. If the policy cannot be read, the function warns and leaves the flag as it is,
 // because some commands work without a policy.
 func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
-	flag, copy := cmd.Flags().Lookup("policy"), defaultPolicyCopy(cmd.Context(), saved.Policy)
+	flag := cmd.Flags().Lookup("policy")
+	copy := defaultPolicyCopy(cmd.Context(), saved.Policy)
 	if _, online := flag.Annotations[asksNodes]; online {
 		if k, err := openContextPolicy(cmd, saved); err == nil && !k.Expired() {
 			renewDaily(cmd.Context(), k)
@@ -166,7 +167,8 @@ func (u *contextUse) keepNewerMembers(cmd *cobra.Command) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, c := range u.clients {
-		first, newest := c.Trust().File(), c.Trust().Policy()
+		first := c.Trust().File()
+		newest := c.Trust().Policy()
 		if first.Set == nil || newest.Set.Number <= first.Set.Number {
 			continue
 		}

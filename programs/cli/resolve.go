@@ -191,7 +191,8 @@ func checkDevice(history *client.VerifiedHistory, owner ledger.OrgID, kind uint8
 // period comes next, and then any that is not revoked. Among equals it chooses the newest. Operator certificates are
 // never chosen.
 func CurrentCertificate(history *client.VerifiedHistory, now time.Time) int {
-	best, bestRank := 0, 0
+	best := 0
+	bestRank := 0
 	for i, s := range history.Certificates {
 		rank := 2
 		switch {
@@ -203,7 +204,8 @@ func CurrentCertificate(history *client.VerifiedHistory, now time.Time) int {
 			rank = 1
 		}
 		if rank >= bestRank {
-			best, bestRank = i, rank
+			best = i
+			bestRank = rank
 		}
 	}
 	return best

@@ -97,7 +97,8 @@ func ResultOf(it client.Item, on *verify.Trust) *CertificateResult {
 
 // SetResult sets the reason code and the detail of the result.
 func (j *CertificateResult) SetResult(c reason.Code, detail string) {
-	j.Verdict, j.Detail = wire.Verdict{Code: c, Reason: c.String()}, detail
+	j.Verdict = wire.Verdict{Code: c, Reason: c.String()}
+	j.Detail = detail
 }
 
 // Unknown sets the result for a certificate that was not found, from what the members report.
@@ -173,7 +174,8 @@ func ShowPublished(p *verify.Published) *shownPublication {
 		out.Owner = e.Owner.String()
 	}
 	if e.Endorser != nil {
-		out.Endorser, out.Evidence = hex.EncodeToString(e.Endorser[:]), ledger.EvidenceName(e.Evidence)
+		out.Endorser = hex.EncodeToString(e.Endorser[:])
+		out.Evidence = ledger.EvidenceName(e.Evidence)
 	}
 	return out
 }
@@ -183,7 +185,9 @@ func ShowVerified(p *verify.Published, der []byte) *shownPublication {
 	out := ShowPublished(p)
 	if p.Profile == ledger.OperatorProfile {
 		names, _ := p.Names(der) // verify.Verdict reports a certificate that cannot be read.
-		out.EndorsedNames, out.PrivateNames, out.ChallengeOnly = names.Endorsed, names.Private, names.ChallengeOnly
+		out.EndorsedNames = names.Endorsed
+		out.PrivateNames = names.Private
+		out.ChallengeOnly = names.ChallengeOnly
 	}
 	return out
 }

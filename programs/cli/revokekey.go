@@ -61,7 +61,8 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 		for _, c := range c.Each() {
 			out = append(out, func(ctx context.Context) KeyRevocationResult {
 				w := KeyRevocationResult{Node: client.RedactURL(c.Nodes().URLs()[0])}
-				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
+				w.Verdict, w.Err = c.RevokeKey(ctx, of)
+				if w.Took() {
 					w.Device = describeRekeyed(ctx, c, key, w.LogIndex)
 				}
 				return w
@@ -102,7 +103,8 @@ func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRe
 	return func(yield func(KeyRevocationResult) bool) {
 		ctx, giveUp := context.WithCancel(ctx)
 		defer giveUp()
-		results, gone := make(chan KeyRevocationResult), make(chan struct{})
+		results := make(chan KeyRevocationResult)
+		gone := make(chan struct{})
 		defer close(gone)
 		var all sync.WaitGroup
 		for _, t := range revokers {

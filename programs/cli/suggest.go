@@ -40,7 +40,8 @@ func (e *noCommandError) Error() string {
 
 // hint returns the lines that follow the error at a terminal, or "" if no command is similar.
 func (e *noCommandError) hint() string {
-	commands, width := e.suggestions(), 0
+	commands := e.suggestions()
+	width := 0
 	if len(commands) == 0 {
 		return ""
 	}
@@ -60,7 +61,8 @@ func (e *noCommandError) suggestions() (commands []*cobra.Command) {
 	for _, cmd := range Descendants(e.parent.Root()) {
 		switch score := e.score(pathOf(cmd)); {
 		case score > best:
-			best, commands = score, []*cobra.Command{cmd}
+			best = score
+			commands = []*cobra.Command{cmd}
 		case score == best:
 			commands = append(commands, cmd)
 		}
@@ -74,7 +76,8 @@ func (e *noCommandError) suggestions() (commands []*cobra.Command) {
 // score says how well the words of a command match those that the user typed, in any order. It is 0 unless the user
 // typed the command's last word, and the command accounts for one of the words that were not recognised.
 func (e *noCommandError) score(path []string) int {
-	known, name := pathOf(e.parent), path[len(path)-1:]
+	known := pathOf(e.parent)
+	name := path[len(path)-1:]
 	if similarity(slices.Concat(known, e.words), name) == 0 || similarity(e.words, path) == 0 {
 		return 0
 	}

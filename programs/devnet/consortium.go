@@ -126,7 +126,8 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 		return nil, err
 	}
 	ShareProcessors(len(c.local))
-	members, errs := make([]*member.Member, len(c.local)), make([]error, len(c.local))
+	members := make([]*member.Member, len(c.local))
+	errs := make([]error, len(c.local))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -217,10 +218,13 @@ func (c *Consortium) startMember(ctx context.Context, name, listen string, peers
 	if err != nil {
 		return nil, errors.Join(err, peers.Close())
 	}
-	file.Listen, file.ListenPeers, file.Monitor = listen, "", ""
+	file.Listen = listen
+	file.ListenPeers = ""
+	file.Monitor = ""
 	file.Peers, file.FixedPeers = c.addresses, slices.Collect(maps.Keys(c.addresses)) // They change at each start.
 	// All services, commands and load generators share the loopback address, so the default rate would be too low.
-	file.Limits.ClientRate, file.NoConsole = 1_000_000, file.NoConsole || c.NoConsole
+	file.Limits.ClientRate = 1_000_000
+	file.NoConsole = file.NoConsole || c.NoConsole
 	if c.Monitor {
 		file.Monitor = "127.0.0.1:0"
 	}
@@ -228,6 +232,8 @@ func (c *Consortium) startMember(ctx context.Context, name, listen string, peers
 	if err != nil {
 		return nil, errors.Join(err, peers.Close())
 	}
-	cfg.Peers, cfg.Now, cfg.Log = peers, c.Now, c.log
+	cfg.Peers = peers
+	cfg.Now = c.Now
+	cfg.Log = c.log
 	return member.Start(ctx, cfg)
 }

@@ -21,7 +21,8 @@ func CreateChannel(
 	if err != nil {
 		return nil, err
 	}
-	g.Consortium, g.MainNodes = set.Consortium, mainNodes
+	g.Consortium = set.Consortium
+	g.MainNodes = mainNodes
 	g.Within(rec.Channel, set)
 	if err := bootstrap.Create(dir, g, now()); err != nil {
 		return nil, err

@@ -42,7 +42,8 @@ func writeManPages(root *cobra.Command, dir string) error {
 	}
 	// The man page generator reads help texts as Markdown.
 	for _, c := range documented(root) {
-		c.Long, c.DisableAutoGenTag = markdown(c.Long), true
+		c.Long = markdown(c.Long)
+		c.DisableAutoGenTag = true
 		c.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = markdown(f.Usage) })
 	}
 	return doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Quorate", Manual: "Quorate Manual"}, dir)
@@ -107,7 +108,8 @@ func sharedFlags(commands []*cobra.Command) (shared []string) {
 	for _, cmd := range commands {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			item := describeFlag(f)
-			if uses[item]++; uses[item] == many && !f.Hidden {
+			uses[item]++
+			if uses[item] == many && !f.Hidden {
 				shared = append(shared, item)
 			}
 		})
@@ -118,7 +120,8 @@ func sharedFlags(commands []*cobra.Command) (shared []string) {
 
 // describeCommand writes the section of one command. It only names the flags that are in shared.
 func describeCommand(page *strings.Builder, cmd *cobra.Command, shared []string) {
-	heading, text := "##", cmd.Long
+	heading := "##"
+	text := cmd.Long
 	if cmd.HasParent() && cmd.Parent().HasParent() {
 		heading = "###"
 	}

@@ -106,7 +106,8 @@ func ParseApplication(data []byte) (*Application, error) {
 
 // Check checks that the parts of an application belong together. The ledger checks their values.
 func (a *Application) Check() error {
-	org, most := a.Organisation, ledger.MaxProposalBodies-1
+	org := a.Organisation
+	most := ledger.MaxProposalBodies - 1
 	if a.Seat != nil {
 		most--
 	}
@@ -186,7 +187,8 @@ func (a *Application) Title() string {
 // Sign makes the seat follow the basis's member set, and signs the proposal that each of its members could make. key is
 // the applicant's governance key.
 func (a *Application) Sign(b *Basis, key ledger.Signer) error {
-	a.Seat.Follows, a.Seat.Consents = ledger.Sum(ledger.Encode(b.Members)), nil
+	a.Seat.Follows = ledger.Sum(ledger.Encode(b.Members))
+	a.Seat.Consents = nil
 	for _, proposer := range b.Members.Members {
 		bodies, change, err := a.operations(b, proposer.Number, nil)
 		if err != nil {

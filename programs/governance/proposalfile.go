@@ -310,7 +310,8 @@ func (form *ruleForm) encode(f *Encoder) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.Profile = scope.Profile; form.Organisation != "" {
+	a.Profile = scope.Profile
+	if form.Organisation != "" {
 		if scope.Organisation, err = f.owner(form.Organisation); err != nil {
 			return nil, err
 		}

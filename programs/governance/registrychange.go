@@ -213,12 +213,16 @@ func (form *bulkRevocationForm) encode(f *Encoder) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.Scope, c.Target = ledger.ScopeOrganisation, org[:]
+		c.Scope = ledger.ScopeOrganisation
+		c.Target = org[:]
 		return ledger.EncodeBody(ledger.OpBulkRevocation, c), nil
 	}
-	key, find := targets[0], input.KeyNamed
-	if c.Scope = ledger.ScopeLineKey; form.CA != "" {
-		c.Scope, find = ledger.ScopeCA, input.CANamed
+	key := targets[0]
+	find := input.KeyNamed
+	c.Scope = ledger.ScopeLineKey
+	if form.CA != "" {
+		c.Scope = ledger.ScopeCA
+		find = input.CANamed
 	}
 	if _, err := ledger.ParseHash(key); err != nil {
 		key = f.path(key)

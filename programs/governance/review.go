@@ -50,7 +50,8 @@ func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) i
 				return
 			}
 			for _, listed := range page.Proposals {
-				if next = listed.LogIndex; !all && !Pending(listed.Status) {
+				next = listed.LogIndex
+				if !all && !Pending(listed.Status) {
 					continue
 				}
 				verified, err := c.Governance().Proposal(ctx, next)

@@ -82,7 +82,8 @@ func (u *Update) Grants(org *client.Organisation, namespaces []client.Namespace)
 		if n, err := ParseNamespace(grant); err == nil { // The ledger pads a PLMN.
 			grant = ledger.NamespaceTypeName(n.Type) + ":" + n.Value
 		}
-		if grants = slices.DeleteFunc(grants, func(g string) bool { return g == grant }); i >= len(u.Remove) {
+		grants = slices.DeleteFunc(grants, func(g string) bool { return g == grant })
+		if i >= len(u.Remove) {
 			grants = append(grants, grant)
 		}
 	}
@@ -91,7 +92,8 @@ func (u *Update) Grants(org *client.Organisation, namespaces []client.Namespace)
 
 // change returns the settings that differ from the organisation's. next has the new roles and profiles.
 func (u *Update) change(org *client.Organisation, next *ledger.Organisation) *ledger.OrganisationChange {
-	day, total := org.QuotaDay, org.QuotaTotal
+	day := org.QuotaDay
+	total := org.QuotaTotal
 	if before, _ := bootstrap.DefaultQuotas(&org.Organisation); before == 0 && day == 0 && total == 0 {
 		day, total = bootstrap.DefaultQuotas(next) // It may publish for the first time.
 	}
@@ -122,7 +124,8 @@ func setRole(org *ledger.Organisation, name string, add bool) error {
 	if !ok {
 		return fmt.Errorf("there is no role %q; use vendor, operator, regulator, relying-party or member", name)
 	}
-	if org.Roles &^= bit; add {
+	org.Roles &^= bit
+	if add {
 		org.Roles |= bit
 	}
 	return nil

@@ -78,7 +78,8 @@ func (c *CA) CopiesKey() bool {
 
 // writeCA writes the certificates and the keys of the CA into the folder of a new service.
 func (c *CA) writeCA(cfg *operator.Config) (err error) {
-	chain, key := c.Chain, c.CASigner
+	chain := c.Chain
+	key := c.CASigner
 	if c.CopiesKey() {
 		cfg.CA.Key, err = CAKeyFile, ca.WriteKey(cfg.Path(CAKeyFile), key)
 	} else if chain == nil {

@@ -187,7 +187,8 @@ func ReadToRun(path string) (*Config, error) {
 		return c, err
 	}
 	c.Node = nil
-	c.nodeErr, c.nodeFile = nodeErr, path
+	c.nodeErr = nodeErr
+	c.nodeFile = path
 	if c.Service == nil {
 		return nil, nodeErr
 	}

@@ -181,7 +181,8 @@ func validName(name string) bool {
 // createNode writes the organisation's keys, the genesis block, the trust policy and the node's data. It sets c.File.
 func (c *Created) createNode(dir string) error {
 	// All keys start with the offline ones, so that those never touch the node's disk.
-	keys, now := in(dir, OfflineDir+"/keys"), time.Now()
+	keys := in(dir, OfflineDir+"/keys")
+	now := time.Now()
 	if err := os.Mkdir(keys, 0o700); err != nil {
 		return err
 	}
@@ -206,7 +207,8 @@ func (c *Created) createNode(dir string) error {
 		return c.explain(err)
 	}
 	c.File = NewFile(c.Organisation, channel.ID, c.Addresses)
-	if c.Fingerprint = channel.Set.Fingerprint(); c.Open {
+	c.Fingerprint = channel.Set.Fingerprint()
+	if c.Open {
 		c.File.Node.Listen = c.OpenNode()
 	}
 	if err := c.Further.Configure(c.File, c.Addresses, c.Private); err != nil {
@@ -262,7 +264,10 @@ func (c *CreateConfig) explain(err error) error {
 // createService adds the service to c.File, and registers it at a temporary node.
 func (c *Created) createService(ctx context.Context, stage *Staging) (err error) {
 	s := c.Addresses.Service()
-	s.Organisation, s.LegalName, s.DeviceDomain, s.CA = c.Organisation, c.DNS, "devices."+c.DNS, c.CA
+	s.Organisation = c.Organisation
+	s.LegalName = c.DNS
+	s.DeviceDomain = "devices." + c.DNS
+	s.CA = c.CA
 	c.Predecessor.adapt(&s, c.Host)
 	if err := stage.AddService(ctx, c.File, s); err != nil {
 		return err
@@ -287,7 +292,11 @@ func (c *Created) createService(ctx context.Context, stage *Staging) (err error)
 
 // startTemporaryNode starts a staged node on a free port, without its peer port and its console.
 func startTemporaryNode(ctx context.Context, dir string, node member.Config) (*member.Member, error) {
-	node.Dir, node.Listen, node.ListenPeers, node.Peers, node.NoConsole = dir, loopback+":0", "", nil, true
+	node.Dir = dir
+	node.Listen = loopback + ":0"
+	node.ListenPeers = ""
+	node.Peers = nil
+	node.NoConsole = true
 	if err := node.Check(); err != nil {
 		return nil, err
 	}
@@ -305,7 +314,8 @@ func (c *Created) addClients(ctx context.Context, service *operator.Config) (err
 	if p := c.Predecessor; p != nil {
 		return p.Import(ctx, service)
 	}
-	if c.FirstName = "www." + c.DNS; c.FirstName == c.Host {
+	c.FirstName = "www." + c.DNS
+	if c.FirstName == c.Host {
 		c.FirstName = "app." + c.DNS
 	}
 	c.Credential, err = operator.AddFirstCredential(ctx, service, enroll.CredentialSettings{

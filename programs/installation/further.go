@@ -63,8 +63,10 @@ func (f *Further) ReadMain(ctx context.Context) error {
 // Configure adds the main channel to the node in a new file. The node of a private channel serves other machines if it
 // has a TLS certificate, and otherwise only its own.
 func (f *Further) Configure(file *File, a Addresses, private bool) error {
-	node, files := file.Node, f.TLS
-	node.MainNodes, node.MainChannel = f.MainNodes, f.MainName
+	node := file.Node
+	files := f.TLS
+	node.MainNodes = f.MainNodes
+	node.MainChannel = f.MainName
 	if files == (daemon.TLSFiles{}) {
 		if private {
 			node.Listen = a.at(loopback, nodePort)
@@ -81,7 +83,9 @@ func (f *Further) Configure(file *File, a Addresses, private bool) error {
 		}
 	}
 	public := a.endpoint("https", nodePort)
-	node.TLS, node.Listen, node.URLs = &files, public.Listen, []string{public.URL}
+	node.TLS = &files
+	node.Listen = public.Listen
+	node.URLs = []string{public.URL}
 	if err := node.Settings.CheckFiles(); err != nil {
 		return input.Usage(err)
 	}

@@ -51,7 +51,8 @@ func (p *Predecessor) confine(a Addresses) Addresses {
 // Listeners describes each port that an installation opens besides those of its predecessor.
 func (p *Predecessor) Listeners(a Addresses) (lines []string) {
 	add := func(address, purpose string) { lines = append(lines, fmt.Sprintf("%-21s %s", address, purpose)) }
-	if a = p.confine(a); p.ListenHTTP == "" {
+	a = p.confine(a)
+	if p.ListenHTTP == "" {
 		add(a.listen(httpPort), "plain HTTP: CRLs and OCSP, at the URLs that new certificates name; CMP and SCEP")
 	}
 	add(a.listen(peerPort), "the ledger's peer port, which admits only members")
@@ -74,7 +75,9 @@ func (p *Predecessor) adapt(s *NewService, host string) {
 	if p == nil {
 		return
 	}
-	s.HTTPS, s.ExtraHosts, s.Login = p.HTTPS, p.Hosts, nil
+	s.HTTPS = p.HTTPS
+	s.ExtraHosts = p.Hosts
+	s.Login = nil
 	s.DeviceDomain = cmp.Or(p.DeviceDomain, s.DeviceDomain)
 	if _, port, err := net.SplitHostPort(p.ListenHTTP); err == nil {
 		s.HTTP = component.Endpoint{Listen: p.ListenHTTP, URL: "http://" + net.JoinHostPort(host, port)}

@@ -20,7 +20,8 @@ const resourceInterval = time.Second
 // A node without a service does not wait. It ends the process, which a supervisor starts again. A service keeps the
 // process running, so nobody else would give its node another try.
 func (n *startingNode) awaitResources(ctx context.Context) (*member.Config, error) {
-	settings, err := n.cfg.Node, n.cfg.nodeErr
+	settings := n.cfg.Node
+	err := n.cfg.nodeErr
 	if n.within == nil {
 		return settings, err
 	}

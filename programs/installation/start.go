@@ -53,7 +53,8 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 	if err != nil {
 		return nil, err
 	}
-	service, dial := *cfg.Service, operator.Dialer(nil)
+	service := *cfg.Service
+	dial := operator.Dialer(nil)
 	if cfg.NodeURL != "" {
 		// The service reaches its node through memory, whatever the node's address, TLS, proxies and limits are.
 		pipes := newPipeListener(loopback + cfg.NodeURL[strings.LastIndex(cfg.NodeURL, ":"):])
@@ -215,7 +216,8 @@ func (n *startingNode) open(ctx context.Context) (*member.Member, error) {
 		return nil, err
 	}
 	cfg.Log = settings.Logger(n.log)
-	cfg.Within, cfg.Local = n.within, n.local
+	cfg.Within = n.within
+	cfg.Local = n.local
 	cfg.Personal = true
 	cfg.Now = n.cfg.Now
 	cfg.Watch = func(health func(context.Context) error) { n.health.Store(&health) }

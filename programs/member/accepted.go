@@ -13,7 +13,8 @@ func (c *Config) followAcceptedDecision(log *slog.Logger) func() uint64 {
 	if c.AcceptedDecision == nil {
 		return nil
 	}
-	accepted, warned := *c.AcceptedDecision, false
+	accepted := *c.AcceptedDecision
+	warned := false
 	return func() uint64 {
 		var file configFile
 		data, err := os.ReadFile(c.path)

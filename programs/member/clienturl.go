@@ -29,7 +29,8 @@ func (c *Config) clientURL() string {
 	if err != nil || u.Path != "" || c.genesis.Private && u.Scheme != "https" {
 		return ""
 	}
-	if text = u.Scheme + "://" + ledger.TokenHost(u); ledger.CheckClientURL(text) != nil {
+	text = u.Scheme + "://" + ledger.TokenHost(u)
+	if ledger.CheckClientURL(text) != nil {
 		return "" // The node has no entry in peers, or picks a free port.
 	}
 	return text

@@ -181,7 +181,9 @@ func (c *Config) checkGenesis() (err error) {
 	if err != nil {
 		return err
 	}
-	c.Set, c.ChannelID, c.genesis = first.Set, first.ID, first.genesis
+	c.Set = first.Set
+	c.ChannelID = first.ID
+	c.genesis = first.genesis
 	return nil
 }
 

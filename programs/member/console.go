@@ -25,7 +25,8 @@ func (m *Member) startConsole() http.Handler {
 			problem.Write(w, reason.New(reason.ConsoleOff, ""))
 		})
 	}
-	n, log := m.Node, m.cfg.Log
+	n := m.Node
+	log := m.cfg.Log
 	x := index.New(index.Config{Path: filepath.Join(m.cfg.Data, ConsoleDir, "index.db"), Source: n, Logger: log})
 	m.indexing.Go(func() { x.Run(m.Daemon.Stopping()) })
 	return console.New(console.Config{Channel: m.channel.Name, Member: m.Name, Ledger: n, Contracts: n, Index: x,

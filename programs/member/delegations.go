@@ -98,7 +98,10 @@ func remainingValidity(cert *x509.Certificate, now time.Time) time.Duration {
 func (r *responder) store(issuer, cert *x509.Certificate) error {
 	r.renewing.Lock()
 	defer r.renewing.Unlock()
-	current, now, dir, name := r.current.Load(), r.now(), r.from.dir, layout.DelegationOf(issuer)
+	current := r.current.Load()
+	now := r.now()
+	dir := r.from.dir
+	name := layout.DelegationOf(issuer)
 	if i := issuerNamed(current.issuers, name); i >= 0 {
 		existing, err := x509.ParseCertificate(current.issuers[i].Responder)
 		switch {

@@ -96,7 +96,8 @@ func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
 	if err == nil {
 		s.checkKeys(&h, p.row)
 		h.Readable = s.readable(ctx) == nil
-		s.cached, s.cachedAt = h, time.Now()
+		s.cached = h
+		s.cachedAt = time.Now()
 	}
 	return h, err
 }
@@ -136,7 +137,8 @@ func faultOf(h wire.Health) string { return cmp.Or(h.Error, h.Orderer.Error) }
 // starting marks a health report as that of a starting node, and adds the members that the node cannot reach.
 func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health {
 	h.Channel, h.Origin, h.Member = s.channel.Name, s.channel.Set.Origin(0), s.cfg.Name
-	h.Starting, h.OK = true, false
+	h.Starting = true
+	h.OK = false
 	why := "opening the data directory"
 	if network != nil {
 		h.Reachability = cmp.Or(h.Reachability, new(network.Reachability()))

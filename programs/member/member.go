@@ -163,11 +163,17 @@ func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error)
 		return nc, nil
 	}
 	keys := cfg.Keys
-	nc.Member, nc.LogKey, nc.CosigningKey, nc.BlockKey = cfg.Name, keys.Log, keys.Cosigning, keys.Block
-	nc.MLDSAKeys, nc.MoreKeys = []crypto.Signer{keys.mldsa}, keys.dir.keys
+	nc.Member = cfg.Name
+	nc.LogKey = keys.Log
+	nc.CosigningKey = keys.Cosigning
+	nc.BlockKey = keys.Block
+	nc.MLDSAKeys = []crypto.Signer{keys.mldsa}
+	nc.MoreKeys = keys.dir.keys
 	network := peer.Config{Members: channel.Set, Earlier: true, Self: cfg.Name, Key: keys.tls, Channel: channel.ID,
 		Addresses: cfg.Addresses, Fixed: cfg.Fixed, URL: cfg.url, More: keys.dir.keys, Now: cfg.Now, Log: cfg.Log}
-	nc.Listen, nc.AcceptedDecision, nc.Seen = cfg.Peers, cfg.accepted, cfg.seen
+	nc.Listen = cfg.Peers
+	nc.AcceptedDecision = cfg.accepted
+	nc.Seen = cfg.seen
 	nc.Network, err = peer.New(network)
 	return nc, err
 }

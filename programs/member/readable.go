@@ -47,7 +47,8 @@ func (s *nodeStatus) serveReadable(w http.ResponseWriter, r *http.Request) {
 	report := daemon.Report{Ready: true, Checks: map[string]string{"ocsp": "ok"}}
 	w.Header().Set("Content-Type", "application/json")
 	if err := s.readable(r.Context()); err != nil {
-		report.Ready, report.Checks["ocsp"] = false, err.Error()
+		report.Ready = false
+		report.Checks["ocsp"] = err.Error()
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 	_ = json.NewEncoder(w).Encode(report) // The client may have disconnected.

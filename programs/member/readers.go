@@ -65,7 +65,8 @@ func (g *gate) guard(next http.Handler) http.Handler {
 			problem.Write(w, refusal)
 			return
 		}
-		switch w = (uncached{w}); {
+		w = (uncached{w})
+		switch {
 		case r.URL.Path == SignInPath && r.Method == http.MethodPost:
 			g.issueCode(w, token)
 			return

@@ -69,7 +69,8 @@ func (m *Member) readRegistry(ctx context.Context) (r registry) {
 
 // read adds the items of the channel. It leaves out what has expired or is revoked, because that stays on the ledger.
 func (r *registry) read(ctx context.Context, reader Node, channel string, now time.Time) error {
-	get, orgs := record.GetterOf(ctx, reader), map[ledger.OrgID]*record.Org{}
+	get := record.GetterOf(ctx, reader)
+	orgs := map[ledger.OrgID]*record.Org{}
 	name := func(org *record.Org) string { return channel + "/" + org.Name }
 	add := func(quotas []daemon.Quota, err error) error {
 		r.quotas = append(r.quotas, quotas...)
@@ -112,10 +113,12 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 			Automatic: true,
 		})
 	}
-	cas, keys := map[ledger.OrgID][]*record.CA{}, map[ledger.OrgID]map[ledger.Hash]*record.RegisteredKey{}
+	cas := map[ledger.OrgID][]*record.CA{}
+	keys := map[ledger.OrgID]map[ledger.Hash]*record.RegisteredKey{}
 	lastCA := map[*record.Org]int64{} // A CA that has a successor needs no attention.
 	err = eachRecord(ctx, reader, record.KindCA, func(_ []byte, ca *record.CA) error {
-		cas[ca.Owner], keys[ca.Owner] = append(cas[ca.Owner], ca), map[ledger.Hash]*record.RegisteredKey{}
+		cas[ca.Owner] = append(cas[ca.Owner], ca)
+		keys[ca.Owner] = map[ledger.Hash]*record.RegisteredKey{}
 		if org := orgs[ca.Owner]; org != nil && ca.NotAfter > now.Unix() {
 			lastCA[org] = max(lastCA[org], ca.NotAfter)
 		}

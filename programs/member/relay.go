@@ -18,7 +18,8 @@ const (
 // relayProofs keeps the imported devices of an additional channel current, until ctx ends. Each round starts at another
 // node of the main channel, so a node that withholds a revocation delays it by one round.
 func (m *Member) relayProofs(ctx context.Context) {
-	round, sources := 0, m.cfg.MainNodes
+	round := 0
+	sources := m.cfg.MainNodes
 	daemon.Every(ctx, m.cfg.Log, "relay the main channel's proofs",
 		relayInterval, func(ctx context.Context) (err error) {
 			round++

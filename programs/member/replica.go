@@ -96,9 +96,11 @@ func (s copySink) Apply(_ context.Context, b *follow.Batch) error {
 
 // addHealth completes the node's health report. Anybody may read it, so only the log has the follower's errors.
 func (r *replica) addHealth(h *wire.Health) {
-	h.Member, h.Replica = replicaName, &wire.ReplicaHealth{Forwards: r.forwards}
+	h.Member = replicaName
+	h.Replica = &wire.ReplicaHealth{Forwards: r.forwards}
 	if r.policy.Expired() {
-		h.OK, h.Error = false, trustpolicy.ErrExpired.Error()
+		h.OK = false
+		h.Error = trustpolicy.ErrExpired.Error()
 		return
 	}
 	f := r.follower.Load()
@@ -106,8 +108,10 @@ func (r *replica) addHealth(h *wire.Health) {
 		return
 	}
 	err := f.State().Err
-	if h.Replica.Following = err == nil; errors.Is(err, follow.ErrAbandoned) {
-		h.OK, h.Error = false, follow.ErrAbandoned.Error()+"; the log says how to reset this replica"
+	h.Replica.Following = err == nil
+	if errors.Is(err, follow.ErrAbandoned) {
+		h.OK = false
+		h.Error = follow.ErrAbandoned.Error() + "; the log says how to reset this replica"
 	} else if err != nil && !h.OK {
 		h.Error += "; the log says why it cannot follow its nodes"
 	}

@@ -131,7 +131,8 @@ func ExplainPrivate(err error) error {
 // NewReplicaConfig returns the settings of a replica that follows nodes. It forwards as many submissions at a time as
 // each of the reachable nodes allows one client.
 func NewReplicaConfig(ctx context.Context, nodes []string) *ReplicaConfig {
-	allowed, quick := api.ClientSubmissions, outbound.Named()
+	allowed := api.ClientSubmissions
+	quick := outbound.Named()
 	quick.Timeout = 5 * time.Second
 	for _, url := range nodes {
 		// The client has parsed it.

@@ -81,7 +81,8 @@ func (c *OCSPConfig) check(dir string) (err error) {
 		return errors.New("unknown_rate and answers must not be negative")
 	}
 	for i, path := range c.Paths {
-		if c.Paths[i] = strings.TrimRight(path, "/"); !strings.HasPrefix(path, "/") {
+		c.Paths[i] = strings.TrimRight(path, "/")
+		if !strings.HasPrefix(path, "/") {
 			return fmt.Errorf("paths: %q does not begin with a slash", path)
 		}
 	}
@@ -169,7 +170,8 @@ func newResponder(
 
 // ServeHTTP serves an OCSP request. It answers a POST to /ocsp/CHANNEL only if the node runs that channel.
 func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	current, path := r.refreshed(), strings.TrimRight(req.URL.Path, "/")
+	current := r.refreshed()
+	path := strings.TrimRight(req.URL.Path, "/")
 	channel, below := strings.CutPrefix(path, OCSPPrefix+"/")
 	alias := below && channel == r.from.channel || slices.Contains(r.cfg.ocsp.Paths, path)
 	if req.Method == http.MethodPost && alias {
@@ -282,7 +284,9 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 	if err != nil {
 		return err
 	}
-	x.Responder, x.own, x.issuers = made, own, issuers
+	x.Responder = made
+	x.own = own
+	x.issuers = issuers
 	return nil
 }
 

@@ -55,7 +55,8 @@ func AddNextKeys(
 	public := map[uint64][]byte{}
 	for _, purpose := range nodePurposes {
 		file := bootstrap.MemberKeys[purpose]
-		old, path := filepath.Join(dir, file), filepath.Join(next, file)
+		old := filepath.Join(dir, file)
+		path := filepath.Join(next, file)
 		if err := generate(strings.TrimSuffix(path, ".key"), old, purpose); err != nil {
 			return nil, err
 		}
@@ -184,10 +185,13 @@ func (d *keyDirectory) retire(purpose uint64, current []byte, past *ledger.Membe
 		var err error
 		switch key := d.opened[path]; {
 		case isOld(path):
-			uri, err = keystore.Reference(path), os.Remove(path)
+			uri = keystore.Reference(path)
+			err = os.Remove(path)
 		case key != nil && bytes.Equal(spkiOf(key), current) && isOld(first):
 			_ = os.Rename(publicFile(path), publicFile(first)) // The node does not read these files.
-			if uri, err = keystore.Reference(first), os.Rename(path, first); err == nil {
+			uri = keystore.Reference(first)
+			err = os.Rename(path, first)
+			if err == nil {
 				d.opened[first] = key
 			}
 		default:

@@ -81,7 +81,8 @@ func (m *Member) listen() error {
 	var handler http.Handler = m
 	if m.channel.Private() {
 		g := newGate(m.status, m.cfg)
-		handler, l.Ready = g.guard(m), g.probe(l.Ready)
+		handler = g.guard(m)
+		l.Ready = g.probe(l.Ready)
 	}
 	outer := handler
 	if m.cfg.Personal && bootstrap.IsLoopback(l.Address) && l.TLS == nil && len(m.cfg.Settings.TrustedProxies) == 0 {
@@ -91,7 +92,8 @@ func (m *Member) listen() error {
 	if err != nil {
 		return err
 	}
-	if m.URL = "http://" + at.String(); l.TLS != nil {
+	m.URL = "http://" + at.String()
+	if l.TLS != nil {
 		m.URL = "https://" + at.String()
 	}
 	if m.cfg.Local != nil {
@@ -153,10 +155,14 @@ func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
 		Capacity: m.capacity, Stopping: m.Daemon.Stopping().Done(), Now: m.cfg.Now, Logger: m.cfg.Log,
 	}
 	if r := m.cfg.replica; r != nil {
-		cfg.Submit, cfg.Settler = r, r
+		cfg.Submit = r
+		cfg.Settler = r
 		return api.New(cfg), nil
 	}
-	cfg.Submit, cfg.Settler, cfg.PostQuantum, cfg.Peers = m.signing, m.signing, m.signing, m.signing.Peers
+	cfg.Submit = m.signing
+	cfg.Settler = m.signing
+	cfg.PostQuantum = m.signing
+	cfg.Peers = m.signing.Peers
 	if m.cfg.uniting {
 		cfg.Submit = refuser{}
 	}

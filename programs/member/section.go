@@ -49,7 +49,9 @@ func (f *configFile) inherit(top daemon.Settings, service bool) error {
 	if cmp.Or(f.Log, f.LogFormat, f.Monitor) != "" {
 		return errors.New("node: log, log_format and monitor belong to the process; move them to the top of the file")
 	}
-	f.Log, f.LogFormat, f.Monitor = top.Log, top.LogFormat, top.Monitor
+	f.Log = top.Log
+	f.LogFormat = top.LogFormat
+	f.Monitor = top.Monitor
 	if service {
 		return nil
 	}

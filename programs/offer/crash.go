@@ -17,7 +17,8 @@ func CommonHalt(reports []wire.Health) (*wire.Halt, error) {
 	if i < 0 {
 		return nil, errors.New("none of the nodes has halted")
 	}
-	first, halt := reports[i].Member, reports[i].Halted
+	first := reports[i].Member
+	halt := reports[i].Halted
 	for _, h := range reports {
 		switch {
 		case h.Halted == nil && h.Height >= halt.Height:

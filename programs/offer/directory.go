@@ -108,14 +108,16 @@ func dependsOnAdmins(op any) bool {
 func (d *Directory) lookUpDevices(ctx context.Context, c *client.Client, keys []ledger.Hash) error {
 	const workers = 4
 	var running sync.WaitGroup
-	found, failures := make([]*client.Device, len(keys)), make([]error, workers)
+	found := make([]*client.Device, len(keys))
+	failures := make([]error, workers)
 	for w := range workers {
 		running.Go(func() {
 			for at := w * wire.MaxDevices; at < len(keys) && failures[w] == nil; at += workers * wire.MaxDevices {
 				failures[w] = c.Retry(ctx, func() error {
 					some, err := c.Devices(ctx, keys[at:min(at+wire.MaxDevices, len(keys))])
 					for i, device := range some {
-						if found[at+i] = device; device != nil {
+						found[at+i] = device
+						if device != nil {
 							device.Certificates = nil
 						}
 					}
@@ -146,7 +148,8 @@ func (f *File) references() (keys, devices []ledger.Hash) {
 		case *ledger.CallRightChange:
 			keys = append(keys, op.Key)
 		case *ledger.Appoint:
-			keys, devices = append(keys, op.Key), append(devices, op.Key)
+			keys = append(keys, op.Key)
+			devices = append(devices, op.Key)
 		case *ledger.Manifest:
 			if !slices.Contains(keys, op.LineKey) {
 				keys = append(keys, op.LineKey)
@@ -246,7 +249,8 @@ func (d *Directory) KeyName(id ledger.Hash) string {
 			return fmt.Sprintf("admin key %d of %s", i+1, o.Name)
 		}
 	}
-	key, role := d.keys[id], "key"
+	key := d.keys[id]
+	role := "key"
 	switch {
 	case key == nil && d.devices[id] != nil:
 		// Two organisations can use the same serial.

@@ -76,7 +76,8 @@ func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]b
 		if mode == ledger.EachAlone {
 			n = fitting(bodies[:min(n, ledger.OperationsFor(signers))])
 		}
-		transactions, bodies = append(transactions, bodies[:n]), bodies[n:]
+		transactions = append(transactions, bodies[:n])
+		bodies = bodies[n:]
 	}
 	return transactions
 }
@@ -85,7 +86,8 @@ func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]b
 // transaction of their own, which then needs no allowance.
 func fitting(bodies [][]byte) int {
 	const header = 3 // the CBOR length of a body
-	room, weight := ledger.MaxSubmission-ledger.MaxEnvelope-16, uint64(0)
+	room := ledger.MaxSubmission - ledger.MaxEnvelope - 16
+	weight := uint64(0)
 	urgent := ledger.IsRevocation(bodies[0])
 	for i, body := range bodies {
 		if urgent && !ledger.IsRevocation(body) {
@@ -106,7 +108,8 @@ func Parse(data []byte) (*File, error) {
 	if len(data) > MaxSize {
 		return nil, reason.New(reason.TooLarge, "the offer has %d bytes; the limit is %d", len(data), MaxSize)
 	}
-	f, effects := &File{}, map[string]*tally{}
+	f := &File{}
+	effects := map[string]*tally{}
 	for text := range bytes.SplitAfterSeq(data, []byte("-----END QUORATE OFFER-----\n")) {
 		if len(text) == 0 && len(f.parts) > 0 {
 			break
@@ -128,7 +131,8 @@ func Parse(data []byte) (*File, error) {
 // add appends a transaction, and counts the effects of its operations.
 func (f *File) add(part *ledger.Offer, effects map[string]*tally) error {
 	tx := part.Tx
-	if f.parts = append(f.parts, part); len(f.parts) == 1 {
+	f.parts = append(f.parts, part)
+	if len(f.parts) == 1 {
 		f.Terms = Terms{Channel: tx.Channel, Expires: tx.Expires.Time(), Mode: tx.Mode, Signers: tx.Signers}
 		f.Before = tx.Before
 	} else if first := f.parts[0].Tx; tx.Channel != first.Channel || tx.Expires != first.Expires ||

@@ -47,7 +47,8 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 	if _, err := h.Organisations(); err != nil {
 		return nil, err
 	}
-	whose, endorsers := "this "+c.Scope.String(), [][]byte{target}
+	whose := "this " + c.Scope.String()
+	endorsers := [][]byte{target}
 	switch len(target) {
 	case len(ledger.OrgID{}):
 		whose = h.Name(ledger.OrgID(target))
@@ -81,13 +82,15 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 
 // certificates returns, as text, how many certificates the endorsers endorsed at or after a log index.
 func (h *Registry) certificates(endorsers [][]byte, from uint64) (string, error) {
-	sum, least := uint64(0), ""
+	sum := uint64(0)
+	least := ""
 	for _, v := range endorsers {
 		n, all, err := h.countEndorsed(v, from, maxCounted)
 		if err != nil {
 			return "", err
 		}
-		if sum += n; !all {
+		sum += n
+		if !all {
 			least = "at least "
 		}
 	}

@@ -86,7 +86,8 @@ func (f *File) contract() (source string, ok bool) {
 // rights reports whether the operations register one key, or make a few changes to its rights. It returns the changes.
 // The registration of a CA may come first, because a service needs both its CA and its key.
 func (f *File) rights() (key ledger.Hash, changes []any, ok bool) {
-	if changes = f.Operations; len(changes) > 0 {
+	changes = f.Operations
+	if len(changes) > 0 {
 		if _, isCA := changes[0].(*ledger.CA); isCA {
 			changes = changes[1:]
 		}

@@ -83,14 +83,18 @@ func effectOf(x *describe.Description) string {
 // under each of its warnings. So a stranger among the targets gets a line of its own. Likewise, the DNS names of a
 // certificate are listed by their namespace, its subject by attribute, and its validity by the months of its ends.
 func (g *group) add(d *Directory, op any, x *describe.Description) {
-	if g.operations = append(g.operations, op); x.Plural == nil {
+	g.operations = append(g.operations, op)
+	if x.Plural == nil {
 		return
 	}
-	line, name := describe.Detail{Label: "keys", Value: "of no known device"}, d.DeviceName(x.Target)
+	line := describe.Detail{Label: "keys", Value: "of no known device"}
+	name := d.DeviceName(x.Target)
 	if p, ok := op.(*ledger.Publish); ok {
-		line, name = describe.Detail{Label: "certificates", Value: "in all"}, certificateName(p.Certificate)
+		line = describe.Detail{Label: "certificates", Value: "in all"}
+		name = certificateName(p.Certificate)
 	} else if _, ok := op.(*ledger.AdvanceStatus); ok {
-		line, name = describe.Detail{Label: "hashes", Value: "of unpublished targets"}, fmt.Sprintf("%x", x.Target)
+		line = describe.Detail{Label: "hashes", Value: "of unpublished targets"}
+		name = fmt.Sprintf("%x", x.Target)
 	} else if device := d.devices[x.Target]; device != nil {
 		holder := d.orgName(device.Holder)
 		line = describe.Detail{Label: "devices", Value: "of " + d.orgName(device.Owner) + ", held by " + holder}
@@ -204,7 +208,8 @@ func Ranges(serials []string) string {
 		for last = first; last+1 < len(serials) && serials[last+1] == successor(serials[last]); {
 			last++
 		}
-		if text += serials[first]; last > first {
+		text += serials[first]
+		if last > first {
 			text += ".." + serials[last]
 		}
 		text += ", "

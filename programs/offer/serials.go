@@ -45,7 +45,9 @@ func After(all []serials, operations []wire.Operation) []serials {
 		case c.Owner == nil:
 			all = slices.Delete(all, i, i+1)
 		default:
-			all[i].Owner, all[i].Comes, all[i].Changed = c.Owner.String(), true, false
+			all[i].Owner = c.Owner.String()
+			all[i].Comes = true
+			all[i].Changed = false
 		}
 	}
 	return all

@@ -39,7 +39,8 @@ func (d *Directory) ChooseSigners(signing, cosigners []ledger.Hash, parties []le
 		}
 		for _, id := range adminIDs(o) {
 			if given < o.AdminM && !slices.Contains(ids, id) {
-				ids, given = append(ids, id), given+1
+				ids = append(ids, id)
+				given = given + 1
 			}
 		}
 	}
@@ -65,7 +66,8 @@ func (d *Directory) Shortfall(signers []ledger.Hash, parties []ledger.OrgID) str
 
 // TooFewAdmins returns the sentence that says how many admin signatures an organisation requires.
 func TooFewAdmins(org string, required, given uint64) string {
-	signatures, were := "signatures", "were"
+	signatures := "signatures"
+	were := "were"
 	if required == 1 {
 		signatures = "signature"
 	}

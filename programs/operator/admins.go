@@ -129,7 +129,8 @@ func (s *Service) mountFirstSteps() {
 }
 
 func (s *Service) recordAdminEvents(ctx context.Context, events ...admin.Event) error {
-	records, seen := make([]audittrail.Event, 0, len(events)), map[string]bool{}
+	records := make([]audittrail.Event, 0, len(events))
+	seen := map[string]bool{}
 	for _, e := range events {
 		record := audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail,
 			Result: audittrail.ResultOf(e.Err)}
@@ -139,7 +140,8 @@ func (s *Service) recordAdminEvents(ctx context.Context, events ...admin.Event) 
 		if seen[e.Target] { // A batch can change one target twice, and the second change must not hide the first.
 			record.Change = audittrail.NewChange()
 		}
-		records, seen[e.Target] = append(records, audittrail.Split(ctx, record)...), true
+		records = append(records, audittrail.Split(ctx, record)...)
+		seen[e.Target] = true
 	}
 	err := s.Env.Trail.Write(ctx, records...)
 	if events[0].Revokes {
@@ -254,7 +256,9 @@ func locally(
 	if err != nil {
 		return err
 	}
-	event.Actor, event.Result, event.Change = "local:unknown", audittrail.Started, audittrail.NewChange()
+	event.Actor = "local:unknown"
+	event.Result = audittrail.Started
+	event.Change = audittrail.NewChange()
 	if u, err := user.Current(); err == nil {
 		event.Actor = "local:" + u.Username
 	}

@@ -65,7 +65,8 @@ func (c AuditConfig) check() error {
 // keepTrail starts anchoring the audit trail, and adds its check, its metrics and its admin routes.
 func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	env := &s.Env
-	name, accepted := cfg.TrailName(), cfg.StatePath(AcceptedName)
+	name := cfg.TrailName()
+	accepted := cfg.StatePath(AcceptedName)
 	s.Keeper, err = audittrail.NewKeeper(ctx, env.Trail, audittrail.KeeperConfig{
 		Name: name,
 		Ledger: audittrail.Connection{
@@ -123,7 +124,8 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 }
 
 func (s *Service) addAuditRoutes() {
-	api, trail := s.Env.Admin, s.Env.Trail
+	api := s.Env.Admin
+	trail := s.Env.Trail
 	type page = admin.Page[audittrail.Record]
 	admin.Add(api, admin.Route{Pattern: "POST " + AuditListPath, Role: admin.RoleAudit, Action: "audit.list",
 		Summary: "Search the audit trail, in the order of time."},
@@ -169,7 +171,8 @@ func (s *Service) guardedEnv(ca *issuingCAs) component.Env {
 	env.Host = guardedHost{env.Host, s.Keeper}
 	for _, outer := range []**http.ServeMux{&env.HTTPS, &env.HTTP} {
 		inner := http.NewServeMux()
-		guarded, notFound := guard(s.Keeper, false, inner), inner.ServeHTTP
+		guarded := guard(s.Keeper, false, inner)
+		notFound := inner.ServeHTTP
 		if ca.cfg.Destination != nil { // The routes of the identity components are missing then.
 			notFound = refuseFrozen
 		}

@@ -108,7 +108,8 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 		return nil, err
 	}
 	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, keeper: s.Keeper}
-	if c.homeDomain.Store(""); cfg.CA.HomeDomain == "" {
+	c.homeDomain.Store("")
+	if cfg.CA.HomeDomain == "" {
 		s.followHomeDomain(c)
 	}
 	set := issuers.Config{
@@ -165,7 +166,8 @@ func (s *Service) checkKey(name string, key func() crypto.Signer) {
 		if err != nil && !failing {
 			s.Log.Error("a key failed its check", "check", name, "err", err)
 		}
-		if failing = err != nil; failing {
+		failing = err != nil
+		if failing {
 			return errors.New("the module or agent that has the key is slow or gone")
 		}
 		return nil
@@ -228,7 +230,8 @@ func (c *issuingCAs) prepare(ctx context.Context, i *issuers.Issuer, force bool)
 // checkRegistered checks that the ledger accepts the certificates of an issuing CA. One node that has the registration
 // proves it, and one that has a bulk revocation proves that.
 func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate) (err error) {
-	registered, answered := false, false
+	registered := false
+	answered := false
 	for _, source := range c.env.Ledger.Sources() {
 		var all []client.Authority
 		all, err = source.Registry().Authorities(ctx)
@@ -257,7 +260,8 @@ func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate
 func (c *issuingCAs) mountCertificates(_ context.Context, env *component.Env) error {
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		state := c.State()
-		chain, contentType := state.CAs.Default.Chain(), "application/pem-certificate-chain"
+		chain := state.CAs.Default.Chain()
+		contentType := "application/pem-certificate-chain"
 		var body []byte
 		switch id, isDER := strings.CutSuffix(r.PathValue("file"), ".der"); {
 		case r.URL.Path == "/ca/chain.pem":
@@ -268,9 +272,11 @@ func (c *issuingCAs) mountCertificates(_ context.Context, env *component.Env) er
 			contentType = "application/json"
 			body, _ = json.Marshal(state.Directory()) // Bytes always encode.
 		case isDER && state.Issuer(id) != nil:
-			contentType, body = "application/pkix-cert", state.Issuer(id).Chain[0].Raw
+			contentType = "application/pkix-cert"
+			body = state.Issuer(id).Chain[0].Raw
 		case isDER && state.Root(id) != nil:
-			contentType, body = "application/pkix-cert", state.Root(id).Certificate.Raw
+			contentType = "application/pkix-cert"
+			body = state.Root(id).Certificate.Raw
 		default:
 			c.serveImportedURL(w, r, http.NotFound)
 			return
@@ -344,9 +350,12 @@ func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request) {
 // serveCRL serves an issuer's complete CRL, or else the shard that the request's path names.
 func (c *issuingCAs) serveCRL(w http.ResponseWriter, r *http.Request, i *issuers.Issuer, complete bool) {
 	own := c.services(i)
-	cached, layout := &own.shards, crlLayout(c.cfg, i.Chain[0])
+	cached := &own.shards
+	layout := crlLayout(c.cfg, i.Chain[0])
 	if complete {
-		cached, layout, r = &own.complete, crl.Layout{}, ocsppath.WithPath(r, "/"+crl.FileName(0))
+		cached = &own.complete
+		layout = crl.Layout{}
+		r = ocsppath.WithPath(r, "/"+crl.FileName(0))
 	}
 	if cached.Load() == nil && i.Key != nil {
 		signer, err := crl.NewSigner(

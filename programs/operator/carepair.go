@@ -45,7 +45,8 @@ func (c *issuingCAs) adviseOnDates(ctx context.Context) {
 			c.env.Logger.Warn("a CA's certificate or CRL is not yet valid; wait for its start, or repair it",
 				"what", f.what, "start", f.start, "repair", f.repair)
 		}
-		logged, loggedAt = found, now
+		logged = found
+		loggedAt = now
 		return nil
 	})
 }

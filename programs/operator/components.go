@@ -28,7 +28,8 @@ type namedComponent struct {
 // components returns the parts of a service. A new one is one package and one line in this table. Only the methods of
 // ca can use the CAs' keys.
 func components(ca *issuingCAs) []namedComponent {
-	subscribers, login := new(persons.Component), new(signin.Component)
+	subscribers := new(persons.Component)
+	login := new(signin.Component)
 	issuing := []string{"ledger", "quorum", "database", "issuers", "ca_signer", "service_key", "service_signer"}
 	identity := []string{"ledger", "database", "persons"}
 	return []namedComponent{

@@ -104,8 +104,10 @@ func describing(
 		if err != nil {
 			return nil, err
 		}
-		if c.ServiceURL = env.URL; c.Status != enroll.CredentialRevoked {
-			if c.Warning = issuer.Warning(ctx, c); c.Directory != "" {
+		c.ServiceURL = env.URL
+		if c.Status != enroll.CredentialRevoked {
+			c.Warning = issuer.Warning(ctx, c)
+			if c.Directory != "" {
 				c.DirectoryURL = acme.DirectoryURL(env.URL, c.Directory)
 			}
 		}
@@ -263,7 +265,8 @@ func withRevocation(ctx context.Context, c *client.Client, r enroll.Record) enro
 	defer cancel()
 	if status, err := c.VerifiedStatus(ctx, r.LogIndex); err == nil && status.Status == ledger.Revoked {
 		why, _ := status.Reason()
-		r.Revoked, r.Reason = status.Since.UTC(), ledger.ReasonName(why)
+		r.Revoked = status.Since.UTC()
+		r.Reason = ledger.ReasonName(why)
 	}
 	return r
 }

@@ -33,7 +33,8 @@ func (c *issuingCAs) serveImportedURL(w http.ResponseWriter, r *http.Request, no
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)
 	locations, err := c.imported.Locate(ctx, r.URL.Path)
-	if cancel(); err != nil {
+	cancel()
+	if err != nil {
 		problem.Write(w, reason.New(reason.LedgerUnavailable, "the database does not answer"))
 		return
 	}
@@ -101,14 +102,16 @@ func (s crlSource) State() (*crl.State, error) {
 // the database only for serial numbers that the mirror does not have, unless the service is frozen. The old ledger
 // then lacks the newest revocations.
 func (o *ocspRelay) serveImported(w http.ResponseWriter, r *http.Request, q *question) bool {
-	c, unpublished := o.checker.cas, false
+	c := o.checker.cas
+	unpublished := false
 	if q == nil || len(q.ids) > ocsp.DefaultMaxRequests || !c.State().Endorsed(q.issuer) {
 		return false
 	}
 	serials := make([]*big.Int, len(q.ids))
 	for n, id := range q.ids {
 		published, _ := o.checker.mirrored(q.issuer.Chain[0], id.Serial) // After a failure, the database decides.
-		serials[n], unpublished = id.Serial, unpublished || !published
+		serials[n] = id.Serial
+		unpublished = unpublished || !published
 	}
 	if !unpublished && c.cfg.Destination == nil {
 		return false

@@ -127,12 +127,15 @@ func (c *issuingCAs) describeLocation(ctx context.Context, l imported.Location) 
 		out.Problem = "the service speaks only HTTP"
 		return out
 	}
-	routes, listener := c.env.HTTP, c.cfg.HTTP
+	routes := c.env.HTTP
+	listener := c.cfg.HTTP
 	if u.Scheme == "https" {
-		routes, listener = c.env.HTTPS, c.cfg.HTTPS
+		routes = c.env.HTTPS
+		listener = c.cfg.HTTPS
 	}
 	ownOCSP := l.Kind == imported.KindOCSP && u.Scheme == "http" && strings.HasPrefix(u.Path+"/", ocspPath+"/")
-	switch out.Listen = listener.Listen; {
+	out.Listen = listener.Listen
+	switch {
 	case slices.Contains(c.cfg.Disabled, componentOf(l.Kind)):
 		out.Problem = fmt.Sprintf("the component %s is disabled", componentOf(l.Kind))
 	case !ownOCSP && !reachesImports(ctx, routes, u):

@@ -44,12 +44,14 @@ func mirrorConfig(
 
 // openMirror opens the one copy of the log that the issuer and all components read.
 func (s *Service) openMirror(cfg *Config) error {
-	env, changes := &s.Env, new(atomic.Uint64)
+	env := &s.Env
+	changes := new(atomic.Uint64)
 	m, err := mirror.Open(mirrorConfig(cfg, env.Organisation.ID, env.Ledger, changes, env.Logger))
 	if err != nil {
 		return err
 	}
-	env.Mirror, env.Changes = m, changes.Load
+	env.Mirror = m
+	env.Changes = changes.Load
 	s.OnClose(m.Close)
 	s.Go(m.Run)
 	s.Follows(m)
@@ -71,7 +73,8 @@ func Clone(ctx context.Context, cfg *Config, from *admin.Client) (size uint64, _
 	if err != nil {
 		return 0, err
 	}
-	nodes, log := newNodeClient(time.Minute, nil), slog.New(slog.DiscardHandler)
+	nodes := newNodeClient(time.Minute, nil)
+	log := slog.New(slog.DiscardHandler)
 	defer nodes.CloseIdleConnections()
 	policy, err := openPolicy(cfg, nodes, time.Now, log)
 	if err != nil {

@@ -80,7 +80,8 @@ func escapeOCSP(next http.Handler) http.Handler {
 		encoded, own := strings.CutPrefix(r.URL.Path, ocspPath+"/")
 		last, found := ocsppath.Find(r.URL.Path)
 		if found { // The URL of an imported certificate may have any path.
-			if encoded = last; !own {
+			encoded = last
+			if !own {
 				responder = strings.TrimRight(strings.TrimSuffix(r.URL.Path, last), "/")
 			}
 		}
@@ -126,7 +127,8 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 	}
 	defer leave()
 	claims := map[string]client.Witnesses{}
-	nodes, state := o.env.Ledger.Each(), o.state.Load()
+	nodes := o.env.Ledger.Each()
+	state := o.state.Load()
 	if state == nil || state.Count() != len(nodes) {
 		state = failover.New(len(nodes), 0)
 		o.state.Store(state)
@@ -149,7 +151,8 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 			fallback.body = got // Another node may have a responder certificate, or be more honest.
 			continue
 		}
-		v, claim := credible, ""
+		v := credible
+		claim := ""
 		if q != nil {
 			v, claim = o.verdict(r.Context(), nodes[a.Node], a.Value.body, q)
 		}
@@ -289,7 +292,8 @@ func (c *issuingCAs) audience() audience {
 
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
-	own, to := c.delegation(i), c.audience()
+	own := c.delegation(i)
+	to := c.audience()
 	report, err := responders.Renew(ctx, responders.Config{
 		Client:  c.env.Ledger,
 		CA:      i.Chain[0],

@@ -72,11 +72,13 @@ func (c *ownCertificate) furtherIssuers(state *issuers.State) []*issuers.Issuer 
 func (c *ownCertificate) get() (*keyAndChain, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, state := c.now(), c.issuers.State()
+	now := c.now()
+	state := c.issuers.State()
 	if path := c.paths(state); c.term.Over(now) || !slices.EqualFunc(path, c.path, (*x509.Certificate).Equal) {
 		c.path = path
 		c.term = wallclock.Term{Start: now, Length: ownValidity / 2}
-		switch c.err = c.renew(state); {
+		c.err = c.renew(state)
+		switch {
 		case c.err == nil:
 		case c.current == nil:
 			c.term.Length = time.Second

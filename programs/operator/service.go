@@ -118,10 +118,13 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 		}
 		env := s.Env
 		if slices.Contains(c.needs, "database") { // Such a component must stop if the database was restored.
-			env, c.needs = guarded, append(slices.Clip(c.needs), "restore")
+			env = guarded
+			c.needs = append(slices.Clip(c.needs), "restore")
 		}
 		if cfg.Destination != nil && slices.Contains(c.needs, "persons") { // The issuer freezes the other components.
-			env.Host, env.HTTPS, env.HTTP = frozenHost{env.Host}, http.NewServeMux(), http.NewServeMux()
+			env.Host = frozenHost{env.Host}
+			env.HTTPS = http.NewServeMux()
+			env.HTTP = http.NewServeMux()
 		}
 		env.Settings, env.Logger = cfg.Components[c.name], s.Log.With("component", c.name)
 		if err := c.mount(ctx, &env); err != nil {

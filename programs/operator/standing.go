@@ -61,13 +61,19 @@ func checkQuota(q daemon.Quota) error {
 	var what, next, wait string
 	switch q.Kind {
 	case "organisation_daily":
-		what, next, wait = "the daily quota of "+q.Name, "raise it with quorate org update --quota-day", tomorrow
+		what = "the daily quota of " + q.Name
+		next = "raise it with quorate org update --quota-day"
+		wait = tomorrow
 	case "organisation_total":
-		what, next = "the total quota of "+q.Name, "raise it with quorate org update --quota-total"
+		what = "the total quota of " + q.Name
+		next = "raise it with quorate org update --quota-total"
 	case "key_daily":
-		what, next, wait = "the service key's daily quota", "register a key with a higher --quota-day", tomorrow
+		what = "the service key's daily quota"
+		next = "register a key with a higher --quota-day"
+		wait = tomorrow
 	case "key_total":
-		what, next = "the service key's total quota", "register a key with a higher --quota-total"
+		what = "the service key's total quota"
+		next = "register a key with a higher --quota-total"
 	}
 	switch {
 	case what == "" || q.Used < q.Limit:

@@ -228,7 +228,8 @@ func (s *Service) checkKeyQuota(ctx context.Context, on *client.Client) error {
 // keyTerms returns the service key's terms on the old ledger, as far as the standard terms for an organisation with
 // some roles include them. Uniting thus never grants a right that the admins have removed.
 func (s *Service) keyTerms(ctx context.Context, orgRoles uint64) (*ledger.LineKey, error) {
-	id, contracts := s.Env.ServiceKey.KeyID(), s.Env.Ledger.Contracts()
+	id := s.Env.ServiceKey.KeyID()
+	contracts := s.Env.Ledger.Contracts()
 	key, keyErr := s.Env.Ledger.Registry().Key(ctx, id)
 	rights, err := contracts.CallRights(ctx, id)
 	if err := cmp.Or(keyErr, err); err != nil || key.Line == nil {
@@ -371,7 +372,8 @@ func SwitchedPaths(cfg *Config) []string {
 
 // switchMirror puts the mirror of the new ledger in place, unless that is done.
 func switchMirror(cfg *Config) error {
-	current, next := cfg.StatePath(MirrorName), cfg.StatePath(nextMirrorName)
+	current := cfg.StatePath(MirrorName)
+	next := cfg.StatePath(nextMirrorName)
 	waiting, err := disk.Exists(next)
 	if err != nil || !waiting {
 		return err

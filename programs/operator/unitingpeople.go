@@ -33,7 +33,8 @@ import (
 // trail in the archive. It keeps there, which mirrors the destination, up to date. The caller has checked that the
 // database is no old backup.
 func (s *Service) copyIdentities(ctx context.Context, there *mirror.Mirror) error {
-	env, cfg := &s.Env, s.cas.cfg
+	env := &s.Env
+	cfg := s.cas.cfg
 	anchors := audittrail.Connection{Client: env.Ledger, Organisation: env.Organisation.Name, Trail: cfg.TrailName()}
 	if err := audittrail.WriteArchive(ctx, anchors, cfg.Destination.Archive); err != nil {
 		return fmt.Errorf("saving the anchors of the audit trail: %w", err)

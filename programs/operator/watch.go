@@ -137,7 +137,8 @@ func askStatus(
 		deniers := slices.DeleteFunc(slices.Clone(others), func(s *ledgerStatus) bool { return s.faults[name] != nil })
 		if 2*len(deniers) > len(others) {
 			delete(first.faults, name)
-			first.keyEnds, first.quotas = deniers[0].keyEnds, deniers[0].quotas
+			first.keyEnds = deniers[0].keyEnds
+			first.quotas = deniers[0].quotas
 		}
 	}
 	return first, nil
@@ -148,7 +149,9 @@ func readStatus(
 	ctx context.Context, node *client.Client, id, issuer ledger.Hash, contracts []string, now time.Time,
 ) (*ledgerStatus, error) {
 	ctx = client.WithAnnounced(ctx) // The status only feeds probes and metrics.
-	get, key, org := record.GetterOf(ctx, node), new(record.RegisteredKey), new(record.Org)
+	get := record.GetterOf(ctx, node)
+	key := new(record.RegisteredKey)
+	org := new(record.Org)
 	if _, err := get.Into(record.KindRegistry, id[:], key); err != nil || key.Line == nil {
 		return &ledgerStatus{faults: map[string]error{keyCheck: errors.New("the service key is not registered")}}, err
 	}
@@ -180,7 +183,8 @@ func readStatus(
 
 // readCA returns the records of a CA certificate and of its key. They are nil if the CA is not registered.
 func readCA(get record.Getter, id ledger.Hash) (*record.CA, *record.RegisteredKey, error) {
-	ca, key := new(record.CA), new(record.RegisteredKey)
+	ca := new(record.CA)
+	key := new(record.RegisteredKey)
 	if found, err := get.Into(record.KindCA, id[:], ca); !found || err != nil {
 		return nil, nil, err
 	}

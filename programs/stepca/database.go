@@ -28,11 +28,13 @@ func (d *database) Close() error { return errors.Join(d.DB.Close(), os.RemoveAll
 
 // locate resolves the paths in a database's settings. It refuses a type that cannot be opened without writing to it.
 func (p stepPath) locate(c db.Config) (db.Config, error) {
-	switch c.Type = strings.ToLower(c.Type); c.Type {
+	c.Type = strings.ToLower(c.Type)
+	switch c.Type {
 	case nosql.PostgreSQLDriver:
 		return c, nil
 	case nosql.BadgerDriver, nosql.BadgerV1Driver, nosql.BadgerV2Driver, nosql.BBoltDriver:
-		if c.DataSource = p.find(c.DataSource); c.ValueDir != "" {
+		c.DataSource = p.find(c.DataSource)
+		if c.ValueDir != "" {
 			c.ValueDir = p.find(c.ValueDir)
 		}
 		_, err := os.Stat(c.DataSource)
@@ -89,7 +91,8 @@ func (p stepPath) openReadOnly(c db.Config) (*database, error) {
 		return nil, errors.Join(fmt.Errorf("copying %s; if step-ca is writing to it, try again: %w", c.DataSource, err),
 			os.RemoveAll(dir))
 	}
-	d.name, d.temporary = c.DataSource, dir
+	d.name = c.DataSource
+	d.temporary = dir
 	return d, nil
 }
 

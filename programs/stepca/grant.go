@@ -102,9 +102,12 @@ func (g *Grant) setTemplate(settings *config.AuthConfig) {
 // setACME keeps the directory, the binding and the challenges, and proposes the networks in which the names are now.
 func (g *Grant) setACME(addresses map[string][]netip.Addr) {
 	s := &g.Settings
-	s.Directory, s.Open, s.Uses = g.from.Name, !g.from.RequiresBinding, enroll.Unlimited
+	s.Directory = g.from.Name
+	s.Open = !g.from.RequiresBinding
+	s.Uses = enroll.Unlimited
 	s.SelfRenewal = g.from.Renews
-	if s.Challenges = g.from.supportedChallenges(); len(s.Challenges) == 0 && len(g.from.Challenges) > 0 {
+	s.Challenges = g.from.supportedChallenges()
+	if len(s.Challenges) == 0 && len(g.from.Challenges) > 0 {
 		g.Off = append(g.Off, "Quorate has none of its challenges")
 	}
 	if slices.Equal(s.Challenges, []string{"dns-01"}) {
@@ -136,7 +139,8 @@ func (g *Grant) names() (names []string) {
 func (g *Grant) setNames(action enroll.Action, n *namer, sample string) {
 	names := g.names()
 	if len(names) == 0 {
-		if names = []string{sample}; !n.allows(sample) {
+		names = []string{sample}
+		if !n.allows(sample) {
 			g.Off = append(g.Off, "it has no valid certificate from which to learn its names")
 		}
 	}

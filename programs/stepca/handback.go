@@ -169,7 +169,8 @@ func (h *handover) carryCertificates(ctx context.Context, saved settings) error 
 	idOf := func(cert *x509.Certificate) string {
 		return (&imported.Record{Issuer: imported.IssuerKey(h.Chain[0]), Certificate: cert}).ID()
 	}
-	known, origins := map[string]Certificate{}, map[string]Origin{}
+	known := map[string]Certificate{}
+	origins := map[string]Origin{}
 	for _, c := range h.Certificates {
 		known[idOf(c.Certificate)] = c
 	}

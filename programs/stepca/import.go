@@ -77,7 +77,8 @@ func Import(ctx context.Context, s *Source, cfg *operator.Config, now func() tim
 		if err != nil {
 			return err
 		}
-		im.report.Certificates, im.report.Revocations = progress.Certificates, progress.Revocations
+		im.report.Certificates = progress.Certificates
+		im.report.Revocations = progress.Revocations
 		return im.findStranded(ctx, now())
 	})
 	return &im.report, err

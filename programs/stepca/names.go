@@ -35,7 +35,8 @@ func namespaceOf(name string) string {
 	if labels := strings.Split(name, "."); len(labels) > 2 && strings.HasSuffix(name, ".local") {
 		return labels[len(labels)-2] + ".local"
 	}
-	if name = strings.TrimPrefix(name, "*."); profile.PrivateName(name) || !profile.ValidHostName(name) {
+	name = strings.TrimPrefix(name, "*.")
+	if profile.PrivateName(name) || !profile.ValidHostName(name) {
 		return ""
 	}
 	domain, _ := publicsuffix.EffectiveTLDPlusOne(name) // A public suffix has none.

@@ -144,7 +144,8 @@ func NewPlan(s *Source, o Options) (*Plan, error) {
 			continue
 		}
 		i := s.provisionerOf(c.Origin)
-		kept, byProvisioner[i] = append(kept, c), append(byProvisioner[i], c)
+		kept = append(kept, c)
+		byProvisioner[i] = append(byProvisioner[i], c)
 	}
 	p.setNamespaces(kept, o.DNS)
 	for i, from := range s.Provisioners {
@@ -159,7 +160,8 @@ func NewPlan(s *Source, o Options) (*Plan, error) {
 
 // setAddresses keeps step-ca's addresses and names. By default, the main name is one that other machines can use.
 func (p *Plan) setAddresses(s *Source, host string) error {
-	p.Listen, p.ListenHTTP = s.Config.Address, s.Config.InsecureAddress
+	p.Listen = s.Config.Address
+	p.ListenHTTP = s.Config.InsecureAddress
 	_, port, err := net.SplitHostPort(p.Listen)
 	if err != nil {
 		return fmt.Errorf("the address in ca.json: %w", err)
@@ -178,7 +180,8 @@ func (p *Plan) setAddresses(s *Source, host string) error {
 	names := slices.Clone(s.Config.DNSNames)
 	slices.SortStableFunc(names, func(a, b string) int { return rank(a) - rank(b) })
 	for _, name := range append([]string{host}, names...) {
-		if name = strings.ToLower(strings.Trim(name, "[].")); name != "" && !slices.Contains(p.Hosts, name) {
+		name = strings.ToLower(strings.Trim(name, "[]."))
+		if name != "" && !slices.Contains(p.Hosts, name) {
 			p.Hosts = append(p.Hosts, name)
 		}
 	}
@@ -191,7 +194,8 @@ func (p *Plan) setAddresses(s *Source, host string) error {
 
 // setNamespaces proposes the registrable domains of the certificates, and a domain for devices that none of them uses.
 func (p *Plan) setNamespaces(certs []Certificate, chosen string) {
-	count, all := map[string]int{}, []string{}
+	count := map[string]int{}
+	all := []string{}
 	for _, c := range certs {
 		all = append(all, namesOf(c.Certificate)...)
 	}
@@ -263,10 +267,12 @@ func limitsFor(byProvisioner [][]Certificate) (limits enroll.Limits) {
 	}
 	standard := enroll.Limits{}.WithDefaults()
 	for _, certs := range byProvisioner {
-		byAccount, total := map[string]int{}, 0
+		byAccount := map[string]int{}
+		total := 0
 		for _, c := range certs {
 			perDay := 1 + int(6*24*time.Hour/max(c.NotAfter.Sub(c.NotBefore), time.Minute))
-			byAccount[c.Account], total = byAccount[c.Account]+perDay, total+perDay
+			byAccount[c.Account] = byAccount[c.Account] + perDay
+			total = total + perDay
 			raise(&limits.Renewals, standard.Renewals, perDay)
 			raise(&limits.Account, standard.Account, byAccount[c.Account])
 			if c.Account != "" {

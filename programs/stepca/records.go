@@ -119,7 +119,8 @@ func readCertificates(ctx context.Context, from nosql.DB) (all []Certificate, _ 
 		if extension, ok := provisioner.GetProvisionerExtension(cert); ok {
 			c.ProvisionerName = extension.Name
 		}
-		positions[serial], all = len(all), append(all, c)
+		positions[serial] = len(all)
+		all = append(all, c)
 		return nil
 	})
 	if err != nil {

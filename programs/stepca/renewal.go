@@ -43,7 +43,8 @@ func (s *Source) prepareRenewals() (err error) {
 func (s *Source) chooseTemplates(now time.Time) (err error) {
 	for i := 0; i < len(s.Provisioners) && err == nil; i++ {
 		p := &s.Provisioners[i]
-		if p.form, p.understood = shapeOf(p.Template); !p.understood {
+		p.form, p.understood = shapeOf(p.Template)
+		if !p.understood {
 			p.form = commonShape(slices.DeleteFunc(s.valid(now), func(c Certificate) bool {
 				return s.provisionerOf(c.Origin) != i || unfit(c.Certificate) != ""
 			}))

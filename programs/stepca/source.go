@@ -67,7 +67,8 @@ func Read(ctx context.Context, dir string) (*Source, error) {
 	if s.Key, err = path.keyName(cfg); err != nil {
 		return nil, input.Usage(err)
 	}
-	list, rules := cfg.AuthorityConfig.Provisioners, cfg.AuthorityConfig.Policy
+	list := cfg.AuthorityConfig.Provisioners
+	rules := cfg.AuthorityConfig.Policy
 	if cfg.DB != nil {
 		database, err := path.openReadOnly(*cfg.DB)
 		if err != nil {
@@ -129,7 +130,8 @@ func (p stepPath) find(path string) string {
 		return errors.Is(err, os.ErrNotExist)
 	}
 	for rest, found := filepath.ToSlash(path), missing(path); found && rest != ""; {
-		if _, rest, found = strings.Cut(rest, "/"); found && !missing(filepath.Join(string(p), rest)) {
+		_, rest, found = strings.Cut(rest, "/")
+		if found && !missing(filepath.Join(string(p), rest)) {
 			return filepath.Join(string(p), rest)
 		}
 	}
@@ -183,7 +185,8 @@ func joinPKCS11(token, key, pin string) (string, error) {
 	if err1 != nil || err2 != nil { // The errors would quote the PIN.
 		return "", errors.New("kms.uri and key in ca.json must both be pkcs11: URIs")
 	}
-	name, query := "pkcs11:"+strings.TrimSuffix(t.Opaque, ";")+";"+k.Opaque, t.RawQuery
+	name := "pkcs11:" + strings.TrimSuffix(t.Opaque, ";") + ";" + k.Opaque
+	query := t.RawQuery
 	if pin != "" && !t.Has("pin-value") && !t.Has("pin-source") {
 		query = strings.TrimPrefix(query+"&pin-value="+url.QueryEscape(pin), "&")
 	}

@@ -62,8 +62,12 @@ type Takeover struct {
 // Configure makes [installation.Create] carry out the plan with a configuration. It sets the names and the CA.
 func (t *Takeover) Configure(cfg *installation.CreateConfig) {
 	p := t.Plan
-	cfg.Operator, cfg.DNS, cfg.Host = true, p.Namespaces[0], p.Hosts[0]
-	cfg.Chain, cfg.CASigner, cfg.CAKey = t.Source.Chain, t.Key, t.Source.Key
+	cfg.Operator = true
+	cfg.DNS = p.Namespaces[0]
+	cfg.Host = p.Hosts[0]
+	cfg.Chain = t.Source.Chain
+	cfg.CASigner = t.Key
+	cfg.CAKey = t.Source.Key
 	cfg.Predecessor = p.predecessor()
 	cfg.Predecessor.Import = t.fill
 }

@@ -75,7 +75,8 @@ func (c *accessCache) forget() {
 
 // currentAccess keeps what it knew of a service or a ledger that does not answer, so that their pages stay and say so.
 func (s *Server) currentAccess() *Access {
-	c, cfg := &s.access, &s.cfg
+	c := &s.access
+	cfg := &s.cfg
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cfg.Now().Sub(c.at) < accessLifetime {
@@ -84,7 +85,9 @@ func (s *Server) currentAccess() *Access {
 	ctx, cancel := context.WithTimeout(s.ctx, accessTimeout)
 	defer cancel()
 	a := &c.last
-	a.Service, a.Ledger, a.KeyDir = reopened(cmp.Or(a.Service, cfg.Service)), cfg.Ledger, cfg.KeyDir
+	a.Service = reopened(cmp.Or(a.Service, cfg.Service))
+	a.Ledger = cfg.Ledger
+	a.KeyDir = cfg.KeyDir
 	var asking sync.WaitGroup
 	if a.Service != nil {
 		asking.Go(func() {
@@ -119,7 +122,8 @@ func reopened(service *admin.Client) *admin.Client {
 func findKeys(dir string) (keys []Key) {
 	seen := 0
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		switch seen++; {
+		seen++
+		switch {
 		case seen > maxKeyFiles:
 			return fs.SkipAll
 		case err != nil:

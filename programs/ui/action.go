@@ -183,7 +183,8 @@ func (f *Field) entered(form map[string][]string) (values []string) {
 			if f.Tidy != nil {
 				item = f.Tidy(item)
 			}
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				values = append(values, item)
 			}
 		}
@@ -199,9 +200,11 @@ func without(values, others []string) []string {
 // arguments returns the command line for what the admin has entered. Its files are in dir, which is empty for the line
 // that the page shows. There, a missing value appears as the field's name in capitals.
 func (a *Action) arguments(form map[string][]string, dir string) []string {
-	flags, positional := slices.Clone(a.Command), slices.Clone(a.Arguments)
+	flags := slices.Clone(a.Command)
+	positional := slices.Clone(a.Arguments)
 	for _, f := range a.Fields {
-		values, initial := f.entered(form), f.entered(map[string][]string{f.Name: strings.Split(f.Value, "\n")})
+		values := f.entered(form)
+		initial := f.entered(map[string][]string{f.Name: strings.Split(f.Value, "\n")})
 		switch {
 		case len(values) == 0 && f.Required:
 			values = []string{strings.ToUpper(f.Name)}

@@ -32,7 +32,8 @@ func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area
 	dir := cmd.Flags().String("dir", ".", "directory that keeps batch files, with their receipts and reports")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		cfg := NewConfig(cmd, root, areas())
-		cfg.KeyDir, cfg.Dir = *keyDir, *dir
+		cfg.KeyDir = *keyDir
+		cfg.Dir = *dir
 		if cmd.Flag("service").Value.String() != "" {
 			if cfg.Service, err = service.Client(); err != nil {
 				return err
@@ -118,7 +119,10 @@ func Serve(cmd *cobra.Command, cfg Config) (err error) {
 		return err
 	}
 	// A large lot can take long to upload, and a long list to download.
-	patient := func(server *http.Server) { server.ReadTimeout, server.WriteTimeout = time.Hour, time.Hour }
+	patient := func(server *http.Server) {
+		server.ReadTimeout = time.Hour
+		server.WriteTimeout = time.Hour
+	}
 	for _, l := range listeners {
 		if _, err := d.Listen(daemon.Listener{Name: "pages", Open: l, Private: true, Tune: patient}, s); err != nil {
 			return errors.Join(err, d.Stop())

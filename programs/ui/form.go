@@ -81,7 +81,8 @@ func (f *form) Shown(advanced bool) (fields []shownField) {
 func (f *form) FirstLine() string {
 	values := map[string][]string{}
 	for _, field := range f.Fields {
-		if values[field.Name] = []string{field.Value}; field.Kind == Choices {
+		values[field.Name] = []string{field.Value}
+		if field.Kind == Choices {
 			values[field.Name] = strings.Split(field.Value, "\n")
 		}
 	}
@@ -167,7 +168,8 @@ func (f *form) receive(r *http.Request, dir string) (map[string][]string, error)
 // readParts reads a multipart form. It saves each upload in dir, and takes its name as the field's value.
 func (f *form) readParts(r *http.Request, dir string) (map[string][]string, error) {
 	parts, err := r.MultipartReader()
-	values, room := map[string][]string{}, int64(maxValues)
+	values := map[string][]string{}
+	room := int64(maxValues)
 	for err == nil {
 		var part *multipart.Part
 		if part, err = parts.NextPart(); err != nil {
@@ -184,7 +186,8 @@ func (f *form) readParts(r *http.Request, dir string) (map[string][]string, erro
 			value = []byte(fileName(part.FileName()))
 			err = save(filepath.Join(dir, string(value)), part)
 		}
-		if room -= int64(len(value)) + 1; room <= 0 {
+		room -= int64(len(value)) + 1
+		if room <= 0 {
 			return nil, &fieldError{name, "This is too long."}
 		}
 		values[name] = append(values[name], string(value))

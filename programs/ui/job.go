@@ -94,7 +94,8 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 	if j.form.Effect != "" && !j.ask(ctx, "", nil) {
 		return errDeclined
 	}
-	stopped, out := j.form.checkFiles(s.cfg.Dir), io.Writer(j)
+	stopped := j.form.checkFiles(s.cfg.Dir)
+	out := io.Writer(j)
 	if stopped != nil {
 		return stopped
 	}
@@ -110,7 +111,8 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 		Out: out,
 		Err: j,
 		Ask: func(format string, args ...any) bool {
-			if stopped = errDeclined; j.ask(ctx, format, args) {
+			stopped = errDeclined
+			if j.ask(ctx, format, args) {
 				stopped = j.form.checkFiles(s.cfg.Dir)
 			}
 			return stopped == nil
@@ -118,7 +120,8 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 		Result: func(value any) { j.update(func() { j.value = value }) },
 		Review: func(review any) { j.update(func() { j.review = review }) },
 	}
-	if err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir)); stopped != nil {
+	err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir))
+	if stopped != nil {
 		return stopped
 	}
 	if _, printed := errors.AsType[cli.Exit](err); err == nil || printed {
@@ -156,17 +159,22 @@ func (j *job) Write(p []byte) (int, error) {
 func (j *job) Progress(done, total int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.done, j.total = done, total; j.state == running {
+	j.done = done
+	j.total = total
+	if j.state == running {
 		j.wake()
 	}
 }
 
 // ask waits for the admin's answer. It refuses for them if the page cannot show all that the command has printed.
 func (j *job) ask(ctx context.Context, format string, args []any) (yes bool) {
-	q, tooLong := &question{rand.Text(), format, args, make(chan bool, 1)}, false
+	q := &question{rand.Text(), format, args, make(chan bool, 1)}
+	tooLong := false
 	j.update(func() {
-		if tooLong = j.truncated; !tooLong {
-			j.state, j.question = asking, q
+		tooLong = j.truncated
+		if !tooLong {
+			j.state = asking
+			j.question = q
 		}
 	})
 	if tooLong {
@@ -177,7 +185,10 @@ func (j *job) ask(ctx context.Context, format string, args []any) (yes bool) {
 	case <-time.After(questionTimeout):
 	case <-ctx.Done():
 	}
-	j.update(func() { j.state, j.question = running, nil })
+	j.update(func() {
+		j.state = running
+		j.question = nil
+	})
 	return yes
 }
 
@@ -185,7 +196,8 @@ func (j *job) ask(ctx context.Context, format string, args []any) (yes bool) {
 func (j *job) answer(id string, yes bool) {
 	j.update(func() {
 		if q := j.question; q != nil && q.id == id {
-			j.state, j.question = running, nil
+			j.state = running
+			j.question = nil
 			q.answer <- yes
 		}
 	})
@@ -194,17 +206,21 @@ func (j *job) answer(id string, yes bool) {
 func (j *job) finish(err error) {
 	j.update(func() {
 		_, printed := errors.AsType[cli.Exit](err)
-		switch j.err = err; {
+		j.err = err
+		switch {
 		case err == nil, errors.Is(err, cli.Exit(cli.ExitYes)):
-			j.state, j.err = done, nil
+			j.state = done
+			j.err = nil
 		case printed:
 			j.state = negative
 		case errors.Is(err, errDeclined) && j.truncated:
-			j.state, j.err = failed, &fieldError{text: "The review is too long for a page. Run the command instead."}
+			j.state = failed
+			j.err = &fieldError{text: "The review is too long for a page. Run the command instead."}
 		case errors.Is(err, errDeclined):
 			j.state = cancelled
 		case errors.Is(err, context.Canceled):
-			j.state, j.err = failed, &fieldError{text: "The command was stopped. What it has finished stays done."}
+			j.state = failed
+			j.err = &fieldError{text: "The command was stopped. What it has finished stays done."}
 		default:
 			j.state = failed
 		}
@@ -228,7 +244,9 @@ func (j *job) await(ctx context.Context, seen int) {
 	const moment = 400 * time.Millisecond // A short command needs no second request, and a long one not many.
 	for patience, patient := time.After(moment), true; ; {
 		j.mu.Lock()
-		state, version, changed := j.state, j.version, j.changed
+		state := j.state
+		version := j.version
+		changed := j.changed
 		j.mu.Unlock()
 		if state != running && (state != asking || version != seen) || version != seen && !patient {
 			return

@@ -82,7 +82,8 @@ func (s *Server) serveState(w http.ResponseWriter, req *http.Request, j *job) {
 	}
 	waiting, stopWaiting := context.WithTimeout(req.Context(), pollTimeout)
 	defer stopWaiting()
-	if j.await(waiting, seen); req.Context().Err() != nil {
+	j.await(waiting, seen)
+	if req.Context().Err() != nil {
 		return // A secret must stay until a browser can show it.
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), pageTimeout)
@@ -90,10 +91,12 @@ func (s *Server) serveState(w http.ResponseWriter, req *http.Request, j *job) {
 	v := &jobView{Request: s.newRequest(req.WithContext(ctx))}
 	if result := j.describe(v); result != nil && j.form.Done != nil {
 		if err := errors.Join(j.form.Done(v.Request, result), v.err); err != nil {
-			v.Sections, v.Error = nil, explain(err)
+			v.Sections = nil
+			v.Error = explain(err)
 		}
 		if result.Partly != "" {
-			v.State, v.Partly = partial, result.Partly
+			v.State = partial
+			v.Partly = result.Partly
 		}
 	}
 	s.render(w, http.StatusOK, "job", v)
@@ -106,9 +109,16 @@ func (j *job) describe(v *jobView) (result *Result) {
 	clean := func(text string) string {
 		return view.Clean(strings.ReplaceAll(text, j.dir+string(os.PathSeparator), ""))
 	}
-	v.Path, v.State, v.Command, v.Version, v.Action = j.path(), j.state, j.command, j.version, j.form.Action
-	v.Output, v.Truncated, v.Forgotten = clean(j.output.String()), j.truncated, j.shown
-	v.Done, v.Total = j.done, j.total
+	v.Path = j.path()
+	v.State = j.state
+	v.Command = j.command
+	v.Version = j.version
+	v.Action = j.form.Action
+	v.Output = clean(j.output.String())
+	v.Truncated = j.truncated
+	v.Forgotten = j.shown
+	v.Done = j.done
+	v.Total = j.total
 	v.Signs = slices.ContainsFunc(j.form.Fields, func(f Field) bool { return f.signs })
 	switch j.state {
 	case running:
@@ -117,7 +127,9 @@ func (j *job) describe(v *jobView) (result *Result) {
 		}
 		return nil
 	case asking:
-		if v.QuestionID, v.Question = j.question.id, j.form.Effect; j.question.format != "" {
+		v.QuestionID = j.question.id
+		v.Question = j.form.Effect
+		if j.question.format != "" {
 			v.Question = clean(v.T(j.question.format, j.question.args...))
 		}
 		return nil
@@ -140,7 +152,9 @@ func (j *job) describe(v *jobView) (result *Result) {
 		v.Downloads = append(v.Downloads, link.To(j.path()+"/files/"+url.PathEscape(name)))
 	}
 	if j.form.Secret && result != nil {
-		j.output, j.value, j.shown = strings.Builder{}, nil, true
+		j.output = strings.Builder{}
+		j.value = nil
+		j.shown = true
 	}
 	return result
 }

@@ -27,7 +27,8 @@ func listen(port uint16) ([]net.Listener, error) {
 		if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT) { // There is no IPv6.
 			return []net.Listener{first}, nil
 		}
-		if err = errors.Join(err, first.Close()); port != 0 {
+		err = errors.Join(err, first.Close())
+		if port != 0 {
 			return nil, err
 		}
 	}

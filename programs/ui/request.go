@@ -98,11 +98,15 @@ func (r *Request) Button(label, link, style string) {
 }
 
 // Download makes a file the answer, in place of the page. The link to such a page has the style [Download].
-func (r *Request) Download(name string, data []byte) { r.download, r.file = name, data }
+func (r *Request) Download(name string, data []byte) {
+	r.download = name
+	r.file = data
+}
 
 // DownloadFile is like [Request.Download] for a regular file of any size on this computer.
 func (r *Request) DownloadFile(path string) error {
-	r.download, r.path = filepath.Base(path), path
+	r.download = filepath.Base(path)
+	r.path = path
 	return checkRegular(path)
 }
 
@@ -215,7 +219,8 @@ func (r *Request) Tasks() (tasks []Task, err error) {
 	for _, area := range r.s.cfg.Areas {
 		if area.Tasks != nil && area.allows(r.Access) {
 			more, failed := area.Tasks(r)
-			tasks, err = append(tasks, more...), errors.Join(err, failed)
+			tasks = append(tasks, more...)
+			err = errors.Join(err, failed)
 		}
 	}
 	return tasks, err
@@ -234,7 +239,8 @@ func (s *Server) page(area Area, build func(*Request) error) http.Handler {
 		if area.allows(r.Access) {
 			err = build(r)
 		}
-		switch err = errors.Join(err, r.err); {
+		err = errors.Join(err, r.err)
+		switch {
 		case err != nil:
 			s.render(w, r.showError(err), "page", r)
 		case r.path != "":
@@ -283,14 +289,16 @@ func (r *Request) navigate(current Area) {
 // showError reports an error on the page, and returns the HTTP status. A search that the page has already added stays,
 // so that the admin can correct it.
 func (r *Request) showError(err error) int {
-	title, status := "Something went wrong", http.StatusBadGateway
+	title := "Something went wrong"
+	status := http.StatusBadGateway
 	code, coded := reason.CodeOf(err)
 	if coded {
 		status = problem.Status(code)
 	}
 	switch {
 	case status == http.StatusNotFound || errors.Is(err, ledger.ErrNotFound):
-		title, status = "Not found", http.StatusNotFound
+		title = "Not found"
+		status = http.StatusNotFound
 	case code == reason.AdminRoleMissing:
 		title = "Your roles and keys do not allow this page"
 	case status == http.StatusUnauthorized: // That status tells the script that its own session has ended.
@@ -303,6 +311,7 @@ func (r *Request) showError(err error) int {
 	if len(searches) == 0 {
 		r.Content = view.Content{Title: r.T(title)}
 	}
-	r.Sections, r.Problem = searches, explain(err)
+	r.Sections = searches
+	r.Problem = explain(err)
 	return status
 }

@@ -46,7 +46,9 @@ func (s *session) exchange(token string, now time.Time) string {
 	if !matches(token, s.token) || wallclock.Age(s.used, now) >= IdleLimit {
 		return ""
 	}
-	s.token, s.secret, s.used = "", rand.Text()+rand.Text(), now
+	s.token = ""
+	s.secret = rand.Text() + rand.Text()
+	s.used = now
 	return s.secret
 }
 
@@ -66,7 +68,8 @@ func (s *session) admit(secret string, use bool, now time.Time) bool {
 func (s *session) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.token, s.secret = "", ""
+	s.token = ""
+	s.secret = ""
 }
 
 // Invite returns a link that opens the pages once. It also writes a file of mode 0600 that leads a browser to the
@@ -83,7 +86,8 @@ func (s *Server) Invite() (link, file string, err error) {
 // Idle reports whether the session has ended for lack of use, and no command is running. The caller polls it. Until
 // then, a running command counts as use, so that the admin can return to its result.
 func (s *Server) Idle() bool {
-	busy, now := slices.ContainsFunc(s.jobs.all(), (*job).busy), s.cfg.Now()
+	busy := slices.ContainsFunc(s.jobs.all(), (*job).busy)
+	now := s.cfg.Now()
 	s.session.mu.Lock()
 	defer s.session.mu.Unlock()
 	ended := wallclock.Age(s.session.used, now) >= IdleLimit
@@ -133,7 +137,8 @@ func (r *recent[T]) add(id string, value T, limit int, release func(T) bool) {
 			r.ids = slices.Delete(r.ids, i, i+1)
 		}
 	}
-	r.ids, r.values[id] = append(r.ids, id), value
+	r.ids = append(r.ids, id)
+	r.values[id] = value
 }
 
 func (r *recent[T]) get(id string) (T, bool) {

@@ -166,7 +166,8 @@ func (s *Server) origin() string { return "http://" + s.cfg.Address }
 // fromElsewhere reports whether a browser says that another origin has caused a request. Another port of this machine
 // is "same-site". A local process can forge these headers, so they never replace the session secret.
 func (s *Server) fromElsewhere(r *http.Request) bool {
-	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+	origin := r.Header.Get("Origin")
+	site := r.Header.Get("Sec-Fetch-Site")
 	return origin != "" && origin != s.origin() || site != "" && site != "same-origin" && site != "none"
 }
 

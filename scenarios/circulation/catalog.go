@@ -44,7 +44,8 @@ func catalog(owner, base string, datasets []Dataset) object {
 	}
 	var list []object
 	for _, d := range datasets {
-		id, url := "urn:quorate:dataset:"+d.ID, base+"/datasets/"+d.ID
+		id := "urn:quorate:dataset:" + d.ID
+		url := base + "/datasets/" + d.ID
 		offers := []object{offer(id, "purchase", d.Price), offer(id, "request", 0)}
 		if d.Personal {
 			offers = []object{offer(id, "consent", 0)}

@@ -80,7 +80,8 @@ directory --store records its path for the gateway, and any salt, subject and wa
 		if *store == "" {
 			return errNoStore
 		}
-		p.ID, p.File = args[0], args[1]
+		p.ID = args[0]
+		p.File = args[1]
 		if p.Subject, err = hex.DecodeString(*subject); err != nil {
 			return input.Usage(fmt.Errorf("--subject: %w", err))
 		}

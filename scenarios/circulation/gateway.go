@@ -51,7 +51,8 @@ func NewGateway(cfg Config) http.Handler {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	g, mux := gateway{cfg, make(chan struct{}, 1)}, http.NewServeMux()
+	g := gateway{cfg, make(chan struct{}, 1)}
+	mux := http.NewServeMux()
 	mux.HandleFunc("POST /records", g.records)
 	mux.HandleFunc("POST /catalog/request", g.forDevices(g.catalog))
 	mux.HandleFunc("GET /datasets/{id}", g.forDevices(g.download))
@@ -142,7 +143,8 @@ func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g gateway) download(w http.ResponseWriter, r *http.Request) {
-	certificate, query := scenarios.DeviceCertificate(r), r.URL.Query()
+	certificate := scenarios.DeviceCertificate(r)
+	query := r.URL.Query()
 	terms := scenarios.Args{"dataset": r.PathValue("id"), "certificate": certificate}
 	if err := readTerms(query, terms); err != nil {
 		writeError(w, http.StatusBadRequest, "invalid-request", err.Error())
@@ -186,7 +188,8 @@ func readTerms(query url.Values, terms scenarios.Args) error {
 		}
 	}
 	for _, name := range names {
-		if terms[name] = query.Get(name); terms[name] == "" {
+		terms[name] = query.Get(name)
+		if terms[name] == "" {
 			return fmt.Errorf("the parameter %s is missing", name)
 		}
 	}

@@ -63,7 +63,8 @@ func Ask(ctx context.Context, l scenarios.Ledger, q Query, providers []Provider)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	findings, errs := []Finding{}, []error{}
+	findings := []Finding{}
+	errs := []error{}
 	for _, p := range providers {
 		found, err := p.ask(ctx, l, keys[p.Name], requests[p.Name])
 		if err != nil {
@@ -86,7 +87,8 @@ func (q Query) keys(providers []Provider) (map[string]crypto.Signer, error) {
 	case !own && q.Key == nil:
 		return nil, errors.New("--key is missing")
 	}
-	keys, shownTo := map[string]crypto.Signer{}, map[string]string{}
+	keys := map[string]crypto.Signer{}
+	shownTo := map[string]string{}
 	for _, p := range providers {
 		if !own {
 			keys[p.Name] = q.Key
@@ -103,7 +105,8 @@ func (q Query) keys(providers []Provider) (map[string]crypto.Signer, error) {
 		if other := shownTo[string(public)]; other != "" && other != p.Name {
 			return nil, fmt.Errorf("%s and %s have the same pseudonym; use one for each provider", other, p.Name)
 		}
-		keys[p.Name], shownTo[string(public)] = key, p.Name
+		keys[p.Name] = key
+		shownTo[string(public)] = p.Name
 	}
 	return keys, nil
 }

@@ -157,9 +157,11 @@ func (g gateway) permit(ctx context.Context, key []byte, q recordsRequest) (*per
 	if err := g.Ledger.Get(ctx, Contract, fmt.Sprintf("querier/%s/%x", q.Organisation, key), new(bool)); err != nil {
 		return nil, fmt.Errorf("reading the querier's registration: %w", err)
 	}
-	contract, id := consent.Contract, "grant/"+q.Consent
+	contract := consent.Contract
+	id := "grant/" + q.Consent
 	if q.Inquiry != "" {
-		contract, id = Contract, "inquiry/"+q.Inquiry
+		contract = Contract
+		id = "inquiry/" + q.Inquiry
 	}
 	var b queryBasis
 	if err := g.Ledger.Get(ctx, contract, id, &b); err != nil {
@@ -222,7 +224,9 @@ func (g gateway) search(ctx context.Context, p *permit, subject string, line *au
 		}
 		found = append(found, records...)
 	}
-	if line.Result, line.Records = "answered", len(found); len(found) > 0 {
+	line.Result = "answered"
+	line.Records = len(found)
+	if len(found) > 0 {
 		line.Subject = subject
 	}
 	return found, nil

@@ -93,7 +93,9 @@ func (m *market) refused(path string, status int, code uint8) {
 
 // consentTo has a new pseudonym consent for 30 days to the release of its location for a credit check.
 func (m *market) consentTo() (person crypto.Signer, id string) {
-	person, id, now := m.NewKey(), login.NewID(), m.World.Now()
+	person = m.NewKey()
+	id = login.NewID()
+	now := m.World.Now()
 	m.Appoint(owner, consent.Contract, "person", "", person)
 	m.Appoint(owner, consent.Contract, access.Role, "", m.ServiceKey(owner))
 	operationCode, _ := client.Commit([]byte("314159"))

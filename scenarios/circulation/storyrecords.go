@@ -102,7 +102,8 @@ func (m *market) appointQuerier(organisation string, key crypto.Signer) {
 
 // meets gives a subscriber of op-one two pseudonyms for this holder alone, one to consent and one to ask.
 func (h *holder) meets(subject string) (consenting, asking crypto.Signer) {
-	consenting, asking = h.NewKey(), h.NewKey()
+	consenting = h.NewKey()
+	asking = h.NewKey()
 	h.Appoint(owner, consent.Contract, "person", "", consenting)
 	h.Appoint(owner, Contract, "person", "", asking)
 	h.knows(subject, consenting, asking)
@@ -131,7 +132,8 @@ func (m *market) finds(q Query, providers []Provider, want ...string) {
 
 // bySubject queries two providers for one person's records. The contract "consent" must be deployed.
 func bySubject(m *market) {
-	one, two := m.newHolder(owner, m.Ledger(owner)), m.newHolder(recipient, m.Ledger(recipient))
+	one := m.newHolder(owner, m.Ledger(owner))
+	two := m.newHolder(recipient, m.Ledger(recipient))
 	defer one.server.Close()
 	defer two.server.Close()
 	both := []Provider{one.Provider, two.Provider}

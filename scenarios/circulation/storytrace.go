@@ -42,7 +42,9 @@ func withWatermark(m *market, readings []byte, column string) {
 
 // approve has three members of the owner's staff approve a release for planning.
 func (m *market) approve(id, dataset, to string) {
-	staff, head, security := m.NewKey(), m.NewKey(), m.NewKey()
+	staff := m.NewKey()
+	head := m.NewKey()
+	security := m.NewKey()
 	m.Appoint(owner, Contract, "staff", "planning", staff)
 	m.Appoint(owner, Contract, "head", "planning", head)
 	m.Appoint(owner, Contract, "security", "", security)

@@ -162,7 +162,8 @@ func (r Delivery) describe() string {
 	if !r.Score.Conclusive() {
 		return text + fmt.Sprintf("  No verdict: %d leaked rows were found in the table. They carry %d bits, and a match needs %d.\n", r.Score.Rows, r.Score.Recovered, watermark.MinBits)
 	}
-	if verdict = "does not match"; r.Score.Match {
+	verdict = "does not match"
+	if r.Score.Match {
 		verdict = "MATCHES"
 	}
 	return text + fmt.Sprintf(

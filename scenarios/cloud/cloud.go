@@ -70,7 +70,8 @@ Any address but the loopback needs --token-file and TLS.`,
 			if err != nil {
 				return err
 			}
-			if cfg.Token = strings.TrimSpace(string(token)); len(cfg.Token) < 16 {
+			cfg.Token = strings.TrimSpace(string(token))
+			if len(cfg.Token) < 16 {
 				return input.Usage(fmt.Errorf("%s: the token has %d characters, but needs at least 16",
 					*tokenFile, len(cfg.Token)))
 			}

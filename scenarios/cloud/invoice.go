@@ -48,7 +48,8 @@ func (p prices) apply(v Invoice) (_ Invoice, err error) {
 	if v.Fees, err = p.Fee.Mul(scenarios.Ratio(v.UnitDays, 1)).Round(); err != nil {
 		return v, reason.New(reason.BadArguments, "the fees in cents: %v", err)
 	}
-	peak, offPeak := scenarios.Ratio(v.PeakBytes, 1_000_000), scenarios.Ratio(v.OffPeakBytes, 1_000_000)
+	peak := scenarios.Ratio(v.PeakBytes, 1_000_000)
+	offPeak := scenarios.Ratio(v.OffPeakBytes, 1_000_000)
 	if v.Traffic, err = p.Peak.Mul(peak).Add(p.OffPeak.Mul(offPeak)).Round(); err != nil {
 		return v, reason.New(reason.BadArguments, "the price of the traffic in cents: %v", err)
 	}

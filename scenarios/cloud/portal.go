@@ -54,7 +54,8 @@ func NewPortal(cfg Config) (http.Handler, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	p, mux := portal{cfg}, http.NewServeMux()
+	p := portal{cfg}
+	mux := http.NewServeMux()
 	mux.Handle("POST /productOrder", p.route(http.StatusCreated, p.create))
 	mux.Handle("GET /productOrder/{id}", p.route(http.StatusOK, p.retrieve))
 	return http.MaxBytesHandler(mux, maxOrder), nil
@@ -65,7 +66,9 @@ func (p portal) route(success int, handle func(context.Context, *http.Request) (
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), ledgerTimeout)
 		defer cancel()
-		status, answer, err := success, object(nil), error(nil)
+		status := success
+		answer := object(nil)
+		err := error(nil)
 		if p.Token != "" &&
 			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+p.Token)) != 1 {
 			w.Header().Set("WWW-Authenticate", "Bearer")

@@ -131,7 +131,8 @@ func newOffer(cli scenarios.CLI) *cobra.Command {
 	last := cmd.Flags().String("last-day", "", "the last day on which the portal may order, such as 2030-12-31")
 	requireFlags(cmd, "portal", "arbiter", "last-day")
 	return cli.Submitting(cmd, func(s *scenarios.Session, args []string) (err error) {
-		o.Product, o.Start = args[0], time.Unix(0, 0)
+		o.Product = args[0]
+		o.Start = time.Unix(0, 0)
 		if *first != "" {
 			if o.Start, err = time.Parse(time.DateOnly, *first); err != nil {
 				return input.Usage(fmt.Errorf("--first-day %q is not a date such as 2030-01-31", *first))

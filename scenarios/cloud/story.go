@@ -112,7 +112,8 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	days, err = Select(days, "", "", int(start.Sub(days[0].Start)/(24*time.Hour)))
 	s.Check(err)
 	faulty := slices.Clone(days)
-	faulty[5].Peak, faulty[5].OffPeak = days[5].Peak/2, days[5].OffPeak/2
+	faulty[5].Peak = days[5].Peak / 2
+	faulty[5].OffPeak = days[5].OffPeak / 2
 	_, err = Report(s.Ctx, s.Ledger(seller), id, days, h.sellerMeter)
 	s.Check(err)
 	_, err = Report(s.Ctx, s.Ledger(portalOwner), id, faulty, h.portalMeter)
@@ -136,7 +137,8 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 
 // load prepares the portal's reports for 30 days of as many orders as it takes.
 func load(s *scenarios.Stage, n int) (reports []scenarios.Call) {
-	h, start := openShop(s, "line"), s.NextDay()
+	h := openShop(s, "line")
+	start := s.NextDay()
 	s.SetTime(start)
 	var orders, confirmations []scenarios.Call
 	for i := range n {

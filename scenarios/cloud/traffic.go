@@ -32,7 +32,8 @@ func ReadTraffic(r io.Reader) ([]Day, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the header: %w", err)
 	}
-	timeColumn, valueColumn := slices.Index(header, "timestamp"), slices.Index(header, "value")
+	timeColumn := slices.Index(header, "timestamp")
+	valueColumn := slices.Index(header, "value")
 	// Another column, such as a unit, could change the count.
 	if timeColumn < 0 || valueColumn < 0 || len(header) != 2 {
 		return nil, fmt.Errorf("line 1: the columns are %.40q, but must be timestamp and value, and no others", header)

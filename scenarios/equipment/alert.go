@@ -36,7 +36,8 @@ type exposure struct {
 
 func (e exposure) plus(u *Unit, now int64) exposure {
 	if i := slices.IndexFunc(u.Faults, u.counts); i >= 0 {
-		e.failed, now = e.failed+1, u.Faults[i].Opened
+		e.failed = e.failed + 1
+		now = u.Faults[i].Opened
 	}
 	e.assets, e.years = e.assets+1, e.years+u.yearsBetween(0, now)
 	return e
@@ -46,11 +47,13 @@ func (e exposure) plus(u *Unit, now int64) exposure {
 // (Przyborowski and Wilenski, 1940): at equal rates, each first fault falls into the batch with a probability that is
 // the batch's share of the time in service. It applies Bonferroni's correction for the number of comparisons.
 func (fleet Fleet) alerts(now int64) (alerts []Alert, compared int) {
-	models, batches := map[Asset]exposure{}, map[Asset]exposure{}
+	models := map[Asset]exposure{}
+	batches := map[Asset]exposure{}
 	for _, u := range fleet {
 		key := Asset{Vendor: u.Vendor, Model: u.Model}
 		models[key] = models[key].plus(u, now)
-		if key.Batch = u.Batch; key.Batch != "" {
+		key.Batch = u.Batch
+		if key.Batch != "" {
 			batches[key] = batches[key].plus(u, now)
 		}
 	}
@@ -60,7 +63,8 @@ func (fleet Fleet) alerts(now int64) (alerts []Alert, compared int) {
 		if batch.years == 0 || batch.years >= model.years {
 			continue
 		}
-		if compared++; batch.failed >= minFailed {
+		compared++
+		if batch.failed >= minFailed {
 			candidates = append(candidates, Alert{
 				Batch: key.batchName(), Model: key.modelName(), Assets: batch.assets, Failed: batch.failed,
 				Expected: batch.years * float64(model.failed-batch.failed) / (model.years - batch.years),
@@ -70,7 +74,8 @@ func (fleet Fleet) alerts(now int64) (alerts []Alert, compared int) {
 	}
 	alerts = []Alert{}
 	for _, a := range candidates {
-		if a.P *= float64(compared); a.P <= falseAlarms {
+		a.P *= float64(compared)
+		if a.P <= falseAlarms {
 			alerts = append(alerts, a)
 		}
 	}

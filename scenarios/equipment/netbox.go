@@ -53,14 +53,16 @@ func ParseNetBox(data []byte) ([]Device, error) {
 		return nil, err
 	}
 	var devices []Device
-	lines, provinces := map[string]int{}, map[string]string{}
+	lines := map[string]int{}
+	provinces := map[string]string{}
 	for _, row := range rows {
 		f := row.Fields
 		a := Asset{ID: f["id"], Name: f["name"], Province: f["region"], Site: f["site"], Type: f["role"],
 			Vendor: f["manufacturer"], Model: f["type"], State: stateOf(f["status"]), Batch: f["batch"]}
 		if date := f["manufactured"]; date != "" {
 			made, err := time.Parse(time.DateOnly, date)
-			if a.Made = made.Unix(); err != nil || a.Made <= 0 {
+			a.Made = made.Unix()
+			if err != nil || a.Made <= 0 {
 				return nil, row.Errorf("the date of manufacture %q is not a date such as 2024-03-31", date)
 			}
 		}
@@ -81,7 +83,8 @@ func ParseNetBox(data []byte) ([]Device, error) {
 		case provinces[a.Site] != "" && provinces[a.Site] != a.Province:
 			return nil, row.Errorf("the site %q is also in the region %q", a.Site, provinces[a.Site])
 		}
-		lines[a.ID], provinces[a.Site] = row.Line, a.Province
+		lines[a.ID] = row.Line
+		provinces[a.Site] = a.Province
 		devices = append(devices, Device{a, row.Line})
 	}
 	return devices, nil
@@ -114,7 +117,8 @@ func Import(ctx context.Context, l scenarios.Ledger, devices []Device) (Summary,
 
 // plan returns the calls of an import and their lines, and the ids for Summary.Kept.
 func plan(devices []Device, sites, assets []Asset) (calls []scenarios.Call, lines []int, kept []string) {
-	provinces, known := map[string]string{}, map[string]Asset{}
+	provinces := map[string]string{}
+	known := map[string]Asset{}
 	for _, site := range sites {
 		provinces[site.ID] = site.Province
 	}
@@ -123,7 +127,8 @@ func plan(devices []Device, sites, assets []Asset) (calls []scenarios.Call, line
 	}
 	for _, d := range devices {
 		add := func(command string, arguments scenarios.Args) {
-			calls, lines = append(calls, call(command, arguments)), append(lines, d.Line)
+			calls = append(calls, call(command, arguments))
+			lines = append(lines, d.Line)
 		}
 		if province := provinces[d.Site]; province != d.Province {
 			add("site", scenarios.Args{"id": d.Site, "province": d.Province})
@@ -132,9 +137,11 @@ func plan(devices []Device, sites, assets []Asset) (calls []scenarios.Call, line
 			}
 			provinces[d.Site] = d.Province
 		}
-		old, state := known[d.ID], "purchased"
+		old := known[d.ID]
+		state := "purchased"
 		if old.ID != "" {
-			state, old.State = old.State, d.State
+			state = old.State
+			old.State = d.State
 		}
 		d.Batch, d.Made = cmp.Or(d.Batch, old.Batch), cmp.Or(d.Made, old.Made)
 		if old != d.Asset {
@@ -174,6 +181,7 @@ func moves(from, to string) []string {
 	if to == "removed" {
 		return []string{to}
 	}
-	i, j := slices.Index(path, from), slices.Index(path, to)
+	i := slices.Index(path, from)
+	j := slices.Index(path, to)
 	return path[i+1 : max(i, j)+1]
 }

@@ -67,7 +67,8 @@ func provinces(s *scenarios.Stage, main *scenarios.Consortium) {
 	ohio.open(s, main)
 	s.Narrate("New York and Ohio move their records to private channels, which no member of the main channel runs.")
 	for _, pair := range [][2]*branch{{york, ohio}, {ohio, york}} {
-		own, other := pair[0], pair[1]
+		own := pair[0]
+		other := pair[1]
 		n, err := own.assets(s, own, headquarters)
 		s.Check(err)
 		s.Equal("the assets", n, 3*own.sites)
@@ -77,7 +78,8 @@ func provinces(s *scenarios.Stage, main *scenarios.Consortium) {
 		s.Narrate("Headquarters reads the %d assets of %s. %s is refused: %v", n, own.province, other.province, code)
 	}
 
-	terminal, inspector := york.stage.Devices(york.company, 1)[0], s.NewKey()
+	terminal := york.stage.Devices(york.company, 1)[0]
+	inspector := s.NewKey()
 	york.stage.Appoint(york.company, name, "inspector", province, inspector)
 	york.stage.Appoint(york.company, name, "terminal", "", terminal)
 	york.stage.Submit(york.company, inspection(york.due[0], 40, inspector, terminal))

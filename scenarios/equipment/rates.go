@@ -129,9 +129,12 @@ type Group struct {
 }
 
 func (g *Group) add(u *Unit, years float64, faults []Fault) {
-	g.Units, g.Counted = append(g.Units, u), append(g.Counted, faults...)
-	g.Assets, g.Faults = len(g.Units), len(g.Counted)
-	if g.Years += years; g.Years > 0 {
+	g.Units = append(g.Units, u)
+	g.Counted = append(g.Counted, faults...)
+	g.Assets = len(g.Units)
+	g.Faults = len(g.Counted)
+	g.Years += years
+	if g.Years > 0 {
 		g.Rate = 100 * float64(g.Faults) / g.Years
 	}
 }
@@ -173,7 +176,8 @@ func (fleet Fleet) Rates(now time.Time) Rates {
 	}
 	rates := Rates{Total: new(Group), By: map[string][]*Group{}}
 	for _, u := range fleet {
-		years, faults := u.yearsBetween(0, now.Unix()), u.faultsBetween(0, math.MaxInt64)
+		years := u.yearsBetween(0, now.Unix())
+		faults := u.faultsBetween(0, math.MaxInt64)
 		rates.Total.add(u, years, faults)
 		group("type", u.Type).add(u, years, faults)
 		group("vendor", u.Vendor).add(u, years, faults)
@@ -182,7 +186,8 @@ func (fleet Fleet) Rates(now time.Time) Rates {
 			group("batch", u.batchName()).add(u, years, faults)
 		}
 		for _, age := range u.ages() {
-			years, faults := u.yearsBetween(age.from, min(age.to, now.Unix())), u.faultsBetween(age.from, age.to)
+			years := u.yearsBetween(age.from, min(age.to, now.Unix()))
+			faults := u.faultsBetween(age.from, age.to)
 			if years > 0 || len(faults) > 0 {
 				group("age", age.name).add(u, years, faults)
 			}
@@ -211,10 +216,13 @@ func (u *Unit) ages() (ages []age) {
 	if len(u.Service) == 0 {
 		return nil
 	}
-	born, from, younger := cmp.Or(u.Made, u.Service[0].Time), int64(0), int64(0)
+	born := cmp.Or(u.Made, u.Service[0].Time)
+	from := int64(0)
+	younger := int64(0)
 	for _, older := range []int64{1, 2, 3, 5} {
 		ages = append(ages, age{fmt.Sprintf("%d-%d", younger, older), from, born + older*year})
-		from, younger = born+older*year, older
+		from = born + older*year
+		younger = older
 	}
 	return append(ages, age{fmt.Sprintf("%d+", younger), from, math.MaxInt64})
 }

@@ -86,8 +86,10 @@ func play(s *scenarios.Stage, export []byte) {
 	s.Equal("the second import", again, Summary{Devices: len(all), Kept: []string{due[13].ID}})
 	s.Narrate("One of them is removed. A second import changes nothing.")
 
-	devices, inspector := s.Devices("op-one", 10), s.NewKey()
-	own, terminal := devices[:9], devices[9]
+	devices := s.Devices("op-one", 10)
+	inspector := s.NewKey()
+	own := devices[:9]
+	terminal := devices[9]
 	s.Appoint("op-one", name, "inspector", province, inspector)
 	s.Appoint("op-one", name, "terminal", "", terminal)
 	var calls []scenarios.Call

@@ -195,7 +195,8 @@ func (b *Bridge) confirm(ctx context.Context, probe string) error {
 	for range len(b.echoes) {
 		<-b.echoes
 	}
-	deadline, again := time.After(brokerTimeout), time.NewTicker(20*time.Millisecond)
+	deadline := time.After(brokerTimeout)
+	again := time.NewTicker(20 * time.Millisecond)
 	defer again.Stop()
 	for {
 		select {

@@ -118,7 +118,8 @@ func (b *Bridge) submitCalls(ctx context.Context) {
 func (b *Bridge) answer(r request, result client.CallResult) {
 	a := Answer{Code: uint64(result.Code), Reason: result.Code.String(), Message: result.Message}
 	if r.call != nil {
-		a.Nonce, a.Business = r.call.Signed.Nonce[:], r.call.Business
+		a.Nonce = r.call.Signed.Nonce[:]
+		a.Business = r.call.Business
 	}
 	if result.Result != nil {
 		a.Result, _ = contract.ValueToJSON(result.Result) // every decoded value has a JSON form

@@ -65,7 +65,8 @@ func (f *bridgeFlags) run(s *scenarios.Session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	cfg.Submitter, cfg.Ledger = &client.Caller{Client: s.Client, Signer: signer}, s.Ledger
+	cfg.Submitter = &client.Caller{Client: s.Client, Signer: signer}
+	cfg.Ledger = s.Ledger
 	var settings daemon.Settings
 	if s.JSON {
 		settings.LogFormat = "json"
@@ -103,7 +104,8 @@ func (f *bridgeFlags) config() (cfg Config, err error) {
 	if cfg.DeviceCAs, err = readPool(f.ca); err != nil {
 		return cfg, err
 	}
-	if cfg.BrokerCAs = cfg.DeviceCAs; f.brokerCA != "" {
+	cfg.BrokerCAs = cfg.DeviceCAs
+	if f.brokerCA != "" {
 		if cfg.BrokerCAs, err = readPool(f.brokerCA); err != nil {
 			return cfg, err
 		}

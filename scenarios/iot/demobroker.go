@@ -26,7 +26,8 @@ import (
 
 // issue returns a certificate with a new key. Without an issuer, it is the certificate of a new CA.
 func issue(s *scenarios.Stage, issuer *tls.Certificate, name string, addresses ...net.IP) tls.Certificate {
-	key, now := s.NewKey(), time.Now()
+	key := s.NewKey()
+	now := time.Now()
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},
 		IPAddresses:           addresses,
@@ -36,7 +37,8 @@ func issue(s *scenarios.Stage, issuer *tls.Certificate, name string, addresses .
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 	}
 	if issuer == nil {
-		template.IsCA, template.KeyUsage = true, x509.KeyUsageCertSign
+		template.IsCA = true
+		template.KeyUsage = x509.KeyUsageCertSign
 		issuer = &tls.Certificate{Leaf: template, PrivateKey: key}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, key.Public(), issuer.PrivateKey)
@@ -96,10 +98,15 @@ func withBroker(s *scenarios.Stage, program string, authority tls.Certificate, c
 	b.configure(authority)
 	b.start(program)
 
-	cfg.Broker, cfg.BrokerCAs, cfg.DeviceCAs, cfg.Certificate = b.address, b.pool, b.pool,
-		issue(s, &authority, "bridge")
-	cfg.ACLFile, cfg.Reload = filepath.Join(b.dir, "acl"), func() error { return hangUp(filepath.Join(b.dir, "pid")) }
-	cfg.Log, cfg.Now, cfg.Loaded = slog.New(slog.DiscardHandler), time.Now, func(n int) { offer(b.loaded, n) }
+	cfg.Broker = b.address
+	cfg.BrokerCAs = b.pool
+	cfg.DeviceCAs = b.pool
+	cfg.Certificate = issue(s, &authority, "bridge")
+	cfg.ACLFile = filepath.Join(b.dir, "acl")
+	cfg.Reload = func() error { return hangUp(filepath.Join(b.dir, "pid")) }
+	cfg.Log = slog.New(slog.DiscardHandler)
+	cfg.Now = time.Now
+	cfg.Loaded = func(n int) { offer(b.loaded, n) }
 	bridge, err := Connect(s.Ctx, cfg)
 	s.Check(err)
 	ctx, cancel := context.WithCancel(s.Ctx)
@@ -131,7 +138,8 @@ func (b *demoBroker) configure(authority tls.Certificate) {
 func (b *demoBroker) start(program string) {
 	var log bytes.Buffer
 	cmd := exec.CommandContext(b.s.Ctx, program, "-c", filepath.Join(b.dir, "mosquitto.conf"))
-	cmd.Stdout, cmd.Stderr = &log, &log
+	cmd.Stdout = &log
+	cmd.Stderr = &log
 	b.s.Check(cmd.Start())
 	exited := make(chan struct{})
 	go func() { _ = cmd.Wait(); close(exited) }()

@@ -58,7 +58,8 @@ func playEnvironment(s *scenarios.Stage, stations []*scenarios.Device, plant *sc
 	s.Narrate("\n== Environment")
 	monitor(s, []string{"north", "east", "south", "west", "centre"}, stations)
 	s.Appoint("regulator", "environment", "plant", "mill", plant)
-	hour, values := s.World.Now().Truncate(time.Hour).Add(-time.Hour), []int{380, 403, 3, 410, 421}
+	hour := s.World.Now().Truncate(time.Hour).Add(-time.Hour)
+	values := []int{380, 403, 3, 410, 421}
 	var calls []scenarios.Call
 	for i, value := range values {
 		calls = append(calls, reading(stations[i], hour, value))
@@ -121,7 +122,8 @@ func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	s.Deploy("rooms", roomsSource, scenarios.Args{"tower": tower})
 	s.Appoint(tower, "rooms", "administrator", "", s.ServiceKey(tower))
 	s.Appoint("op-one", "rooms", "tenant", "", s.ServiceKey("op-one"))
-	a, b := s.NewKey(), s.NewKey()
+	a := s.NewKey()
+	b := s.NewKey()
 	s.Appoint("op-one", "rooms", "person", "", a, b)
 	day := s.NextDay()
 	at := func(hour, minute int) time.Time { return day.Add(time.Duration(60*hour+minute) * time.Minute) }
@@ -186,7 +188,8 @@ func load(s *scenarios.Stage, n int) []scenarios.Call {
 	names := []string{"s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8"}
 	stations := s.Devices("op-one", len(names))
 	monitor(s, names, stations)
-	calls, newest := make([]scenarios.Call, n), s.World.Now().Truncate(time.Hour)
+	calls := make([]scenarios.Call, n)
+	newest := s.World.Now().Truncate(time.Hour)
 	for i := range calls {
 		calls[i] = reading(stations[i%len(names)], newest.Add(-time.Duration(i/len(names))*time.Hour), 100+i%50)
 	}

@@ -76,7 +76,8 @@ func newHousehold(s *scenarios.Stage, devices []*scenarios.Device) *household {
 func (h *household) playOverMQTT(b *demoBroker, certs []tls.Certificate, channel ledger.Hash) {
 	s := h.s
 	b.admits(2)
-	camera, screen := b.connect(certs[0], resultsTopic+"+"), b.connect(certs[1], "home/"+demoHome+"/#")
+	camera := b.connect(certs[0], resultsTopic+"+")
+	screen := b.connect(certs[1], "home/"+demoHome+"/#")
 	gateway := b.connect(certs[2], resultsTopic+"+")
 	film := func(picture string) {
 		camera.publish("home/"+demoHome+"/"+camera.name+"/picture", picture)
@@ -85,7 +86,8 @@ func (h *household) playOverMQTT(b *demoBroker, certs []tls.Certificate, channel
 	s.Narrate("All three connect to mosquitto, whose access control list the bridge writes from the ledger.")
 	film("first")
 
-	payload, start := signedPayload(s, channel, h.quarantine()), time.Now()
+	payload := signedPayload(s, channel, h.quarantine())
+	start := time.Now()
 	s.Equal("the quarantine", gateway.call(payload).Reason, reason.Accepted.String())
 	b.admits(1)
 	s.Narrate("The gateway publishes a signed quarantine of the camera. The broker enforces it %.1f s later.",

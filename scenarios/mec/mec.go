@@ -84,7 +84,8 @@ func Replay(
 		if err != nil {
 			return 0, fmt.Errorf("line %d: the sensor's key: %w", r.Line, err)
 		}
-		calls, lines = append(calls, sense(r, key)), append(lines, r.Line)
+		calls = append(calls, sense(r, key))
+		lines = append(lines, r.Line)
 	}
 	return scenarios.SubmitLines(ctx, l, calls, lines)
 }

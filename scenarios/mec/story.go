@@ -103,7 +103,8 @@ func (t *town) total(accounts ...string) map[string]int {
 
 // race submits bids at the same time. Exactly one must win, and the others must be refused as double bookings.
 func (t *town) race(bids []scenarios.Call) {
-	l, errs := t.Ledger("op-one"), make([]error, len(bids))
+	l := t.Ledger("op-one")
+	errs := make([]error, len(bids))
 	var wg sync.WaitGroup
 	for i, bid := range bids {
 		wg.Go(func() { _, errs[i] = scenarios.Do(t.Ctx, l, bid) })
@@ -162,7 +163,8 @@ func story(s *scenarios.Stage) { play(s, generate(100, 1, 39), generate(100, 20,
 
 // play plays the worked example on the sensor files of 11:18 and 16:38.
 func play(s *scenarios.Stage, morning, afternoon []byte) {
-	t, day := newTown(s, morning), s.NextDay().AddDate(0, 0, 1)
+	t := newTown(s, morning)
+	day := s.NextDay().AddDate(0, 0, 1)
 	at := func(hour, minute time.Duration) time.Time { return day.Add(hour*time.Hour + minute*time.Minute) }
 	phone := s.Devices("op-two", 1)[0]
 	device := s.Call("op-one", name, "enrol", scenarios.Args{"person": t.account(t.owner), "cores": 4}, t.owner, phone)
@@ -201,7 +203,8 @@ func play(s *scenarios.Stage, morning, afternoon []byte) {
 		outcomes[b.Outcome]++
 	}
 	s.Equal("the outcomes", outcomes, map[string]int{"refund": 39, "stay": 38, "overstay": 23})
-	owner, manager := t.total(t.account(t.owner)), t.total("manager")
+	owner := t.total(t.account(t.owner))
+	manager := t.total("manager")
 	paid := []int{
 		owner["stay"] + owner["overstay"],
 		manager["stay"] + manager["overstay"],

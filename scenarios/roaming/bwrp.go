@@ -120,7 +120,8 @@ func Parse(data []byte) (*File, error) {
 		if opposite[direction] == "" {
 			return nil, invalid("usage has the direction %.50q, which is neither inbound nor outbound", direction)
 		}
-		sums, index := []record{}, map[group]int{}
+		sums := []record{}
+		index := map[group]int{}
 		for i, r := range records {
 			if err := r.check(direction); err != nil {
 				return nil, invalid("usage.%s[%d]: %v", direction, i, err)
@@ -128,7 +129,8 @@ func Parse(data []byte) (*File, error) {
 			key := group{r.Traffic, r.Units, r.Currency, r.Charges != nil}
 			j, ok := index[key]
 			if !ok {
-				index[key], sums = len(sums), append(sums, r)
+				index[key] = len(sums)
+				sums = append(sums, r)
 				continue
 			}
 			sums[j].Usage, sums[j].Taxes = sums[j].Usage.Add(r.Usage), sums[j].Taxes.Add(r.Taxes)
@@ -153,7 +155,8 @@ func (r *record) in(unit string) (*number, error) {
 	if r.Units == "" || r.Units == unit {
 		return r.Usage, nil
 	}
-	from, to := strings.ToLower(r.Units), strings.ToLower(unit)
+	from := strings.ToLower(r.Units)
+	to := strings.ToLower(unit)
 	for _, sizes := range []map[string]int64{dataUnits, timeUnits, {from: 1}} {
 		if sizes[from] != 0 && sizes[to] != 0 && !bitForm.MatchString(r.Units) && !bitForm.MatchString(unit) {
 			return r.Usage.Mul(scenarios.Ratio(sizes[from], sizes[to])), nil

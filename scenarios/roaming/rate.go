@@ -101,7 +101,8 @@ func (g *rating) check(where string, err error) {
 
 // same stores value in *field, unless it is empty. It is an error if the field has another value.
 func (g *rating) same(where, what string, field *string, value string) {
-	if *field = cmp.Or(*field, value); value != "" && *field != value {
+	*field = cmp.Or(*field, value)
+	if value != "" && *field != value {
 		g.check(where, invalid("the %s %q and %q are mixed", what, *field, value))
 	}
 }
@@ -117,7 +118,8 @@ func Rate(tariff, ours, theirs *File, party, partner string) (Result, error) {
 func rateAll(tariff *File, usage traffic, due bool, party, partner string) *rating {
 	g := &rating{tariff: tariff, usage: usage, currency: tariff.Currency, prices: map[*record]int{}}
 	for _, name := range slices.Sorted(maps.Keys(tariff.Discounts)) {
-		b, d := &bill{name: "discounts." + name}, tariff.Discounts[name]
+		b := &bill{name: "discounts." + name}
+		d := tariff.Discounts[name]
 		g.services(b, &d)
 		if d.Condition.Kind != unconditional {
 			b.direction = map[string]string{party: inbound, partner: outbound}[name]
@@ -132,9 +134,11 @@ func rateAll(tariff *File, usage traffic, due bool, party, partner string) *rati
 func (g *rating) services(b *bill, d *discount) {
 	for i, group := range d.ServiceGroups {
 		for _, s := range group.Services {
-			where, p := fmt.Sprintf("%s, service %q", b.name, s.Service), cmp.Or(s.UsagePricing, s.AccessPricing)
+			where := fmt.Sprintf("%s, service %q", b.name, s.Service)
+			p := cmp.Or(s.UsagePricing, s.AccessPricing)
 			for _, direction := range []string{inbound, outbound} {
-				unit, reverse := p.Unit, new(number)
+				unit := p.Unit
+				reverse := new(number)
 				volume, records := g.volume(where, p, &unit, direction, s.Service, group.HomeTadigs,
 					group.VisitorTadigs)
 				if len(records) == 0 {
@@ -168,7 +172,8 @@ func (g *rating) volume(
 			}
 			n, err := r.in(*unit)
 			g.check(where, err)
-			sum, records = sum.Add(n), append(records, r)
+			sum = sum.Add(n)
+			records = append(records, r)
 		}
 	}
 	return sum, records
@@ -176,11 +181,14 @@ func (g *rating) volume(
 
 // commitment adds a line for the shortfall against a revenue commitment.
 func (g *rating) commitment(b *bill, d *discount, due bool) {
-	kind, c, revenue := d.Condition.Kind, d.Condition.Commitment, b.included
+	kind := d.Condition.Kind
+	c := d.Condition.Commitment
+	revenue := b.included
 	if kind == contractRevenue && slices.ContainsFunc(b.records, func(r *record) bool { return r.Charges != nil }) {
 		revenue = nil
 		for _, r := range b.records {
-			if revenue = revenue.Add(r.Charges); r.Charges == nil {
+			revenue = revenue.Add(r.Charges)
+			if r.Charges == nil {
 				g.check(b.name, invalid("only some of the records have charges, and that of %q has none", r.Service))
 			}
 		}
@@ -239,11 +247,13 @@ func Compare(ours, theirs *File) ([]Difference, error) {
 	differences := []Difference{}
 	for _, direction := range []string{inbound, outbound} {
 		var order []Traffic
-		volumes, units := map[Traffic][2]*number{}, map[Traffic]string{}
+		volumes := map[Traffic][2]*number{}
+		units := map[Traffic]string{}
 		for side, records := range [][]record{ours.Usage[inbound], theirs.Usage[outbound]} {
 			for _, r := range records {
 				v, seen := volumes[r.Traffic]
-				if units[r.Traffic] = cmp.Or(units[r.Traffic], r.Units); !seen {
+				units[r.Traffic] = cmp.Or(units[r.Traffic], r.Units)
+				if !seen {
 					order = append(order, r.Traffic)
 				}
 				n, err := r.in(units[r.Traffic])
@@ -255,7 +265,9 @@ func Compare(ours, theirs *File) ([]Difference, error) {
 			}
 		}
 		for _, t := range order {
-			visited, home, bp := volumes[t][0], volumes[t][1], int64(10_000)
+			visited := volumes[t][0]
+			home := volumes[t][1]
+			bp := int64(10_000)
 			gap := visited.Add(home).Sub(visited.Min(home).Mul(scenarios.Ratio(2, 1)))
 			if gap.Cmp(visited) < 0 {
 				bp, _ = gap.Quo(visited).Mul(scenarios.Ratio(10_000, 1)).Round() // It is below 10,000.

@@ -206,8 +206,11 @@ func (o *options) runSend(s *scenarios.Session, args []string) error {
 	if err != nil {
 		return input.Usage(err)
 	}
-	command, kind, arguments := s.Cmd.Name(), s.Cmd.Name(), scenarios.Args{}
-	if o.Ledger = s.Ledger; command == "propose" {
+	command := s.Cmd.Name()
+	kind := s.Cmd.Name()
+	arguments := scenarios.Args{}
+	o.Ledger = s.Ledger
+	if command == "propose" {
 		kind, arguments = o.kind, scenarios.Args{
 			"kind": o.kind, "replaces": o.replaces, "arbiter": o.arbiter, "until": o.until, "year": o.year,
 		}

@@ -114,7 +114,8 @@ func (s Side) extract(kind string, data []byte) (*File, error) {
 	month := json.Number(strings.ReplaceAll(s.Month, "-", ""))
 	for direction, records := range f.Usage {
 		for i, r := range records {
-			if records[i].Month = month; r.Month != "" && r.Month != month {
+			records[i].Month = month
+			if r.Month != "" && r.Month != month {
 				return nil, invalid("usage.%s has a record for %s, and the month is %s", direction, r.Month, s.Month)
 			}
 		}
@@ -212,7 +213,8 @@ func (s Side) compute(ctx context.Context, proposer string, o *offer) (r Result,
 		return r, in, err
 	}
 	r, err = in.rate(in.tariff, visited(in.ours, in.theirs), s.Party, s.Partner)
-	if o.Creditor = s.Party; r.Net < 0 {
+	o.Creditor = s.Party
+	if r.Net < 0 {
 		o.Creditor = s.Partner
 	}
 	return r, in, err
@@ -272,7 +274,8 @@ func (s Side) Accept(ctx context.Context) (Result, error) {
 	if err != nil || m.Offer == nil {
 		return Result{}, cmp.Or(err, invalid("%s is not settled", s.Month))
 	}
-	partner, o := s, *m.Offer
+	partner := s
+	o := *m.Offer
 	partner.Party, partner.Partner = s.Partner, s.Party
 	r, in, err := partner.compute(ctx, m.tariff.Party, &o)
 	if err != nil {

@@ -49,7 +49,8 @@ func (p period) rate(tariff *File, usage traffic, party, partner string) (Result
 			}
 		}
 	}
-	if after.check("the earlier months", before.err); after.err != nil {
+	after.check("the earlier months", before.err)
+	if after.err != nil {
 		return Result{}, after.err
 	}
 	return total(after.currency, subtract(after.items, before.items))
@@ -81,7 +82,8 @@ func total(currency string, items []item) (Result, error) {
 		if it.Direction == outbound {
 			sum = &r.Outbound
 		}
-		if *sum += it.Cents; max(*sum, -*sum) >= 1<<53 {
+		*sum += it.Cents
+		if max(*sum, -*sum) >= 1<<53 {
 			return Result{}, invalid("the %s sum of %s is too large", it.Direction, money(*sum))
 		}
 		r.Lines = append(r.Lines, it.Line)
@@ -119,7 +121,8 @@ func (s Side) period(ctx context.Context, y *year) (period, error) {
 	p := period{closes: y.Closes, closed: y.Closed}
 	for _, u := range y.Usage {
 		settler := s
-		if settler.Month = u.Month; u.Party != s.Party {
+		settler.Month = u.Month
+		if u.Party != s.Party {
 			settler.Party, settler.Partner = s.Partner, s.Party
 		}
 		var theirs *File

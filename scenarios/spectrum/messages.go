@@ -207,7 +207,8 @@ func checkRanges(name string, ranges ...frequencyRange) status {
 func hull(ranges ...frequencyRange) (low, high int64) {
 	low = math.MaxInt64
 	for _, r := range ranges {
-		low, high = min(low, int64(*r.Low/1e6)), max(high, int64(math.Ceil(*r.High/1e6)))
+		low = min(low, int64(*r.Low/1e6))
+		high = max(high, int64(math.Ceil(*r.High/1e6)))
 	}
 	return low, max(low+1, high)
 }

@@ -283,14 +283,17 @@ func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (
 		return status{Code: codeInterference, Message: message}, nil
 	}
 	g.expires = p.Expires
-	out.GrantID, out.GrantExpireTime, out.HeartbeatInterval, out.ChannelType = rand.Text(), timestamp(g.expires),
-		heartbeatInterval, "PAL"
+	out.GrantID = rand.Text()
+	out.GrantExpireTime = timestamp(g.expires)
+	out.HeartbeatInterval = heartbeatInterval
+	out.ChannelType = "PAL"
 	r.grants[out.GrantID] = g
 	return status{}, nil
 }
 
 func (s *sas) heartbeat(ctx context.Context, r *radio, req request, out *response) (status, error) {
-	g, now := r.grants[req.GrantID], s.Now().Unix()
+	g := r.grants[req.GrantID]
+	now := s.Now().Unix()
 	p, err := s.mayTransmit(ctx, r, g)
 	if err != nil {
 		return status{}, err

@@ -41,7 +41,8 @@ type cbsd struct {
 
 // send sends one request, with the radio's id once it has one, and checks the response code.
 func (c *cbsd) send(kind string, fields object, want int) response {
-	s, fields := c.stage, maps.Clone(fields)
+	s := c.stage
+	fields = maps.Clone(fields)
 	if kind != "registration" {
 		fields["cbsdId"] = c.id
 	}
@@ -129,7 +130,9 @@ func example(s *scenarios.Stage, m messages, observe func(kind string, answer []
 	s.Narrate("op-one offers 3620-3640 MHz in Kansas at 120 cents per MHz-hour. op-two leases 3620-3630 MHz for 10:00-14:00.")
 	server, radios := startSAS(s, 3, observe)
 	defer server.Close()
-	near, far, stolen := radios[0], radios[1], radios[2]
+	near := radios[0]
+	far := radios[1]
+	stolen := radios[2]
 
 	s.SetTime(day.Add(10 * time.Hour))
 	near.send("registration", m.inside, codeSuccess)
@@ -191,10 +194,12 @@ func load(s *scenarios.Stage, n int) (leases []scenarios.Call) {
 	window := span(s.NextDay().Add(24*time.Hour), time.Hour)
 	var licences, offers []scenarios.Call
 	for i := range n {
-		id, low := fmt.Sprint(i/5), 1000+2*i
+		id := fmt.Sprint(i / 5)
+		low := 1000 + 2*i
 		if i%5 == 0 {
 			licence, offer := licenceAndOffer(id, "op-two", low, low+10, 120, window)
-			licences, offers = append(licences, licence), append(offers, offer)
+			licences = append(licences, licence)
+			offers = append(offers, offer)
 		}
 		leases = append(leases, lease(fmt.Sprint(i), id, low, low+2, window))
 	}

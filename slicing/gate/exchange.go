@@ -80,7 +80,8 @@ func readBody(from io.Reader, length, limit int64) ([]byte, error) {
 
 // pass decides on the request, sends it to a SEPP, records what it has created or released, and filters the answer.
 func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL) (err error) {
-	g, r := x.gate, x.request
+	g := x.gate
+	r := x.request
 	x.connection, x.observed = c, g.tolerates(c, slicing.Decision{})
 	if err := x.decide(); err != nil {
 		return err
@@ -140,8 +141,12 @@ func (x *exchange) refuse(subject string, err error) error {
 
 // decide finds the resource that the request is for, and asks slicing.Decide.
 func (x *exchange) decide() (err error) {
-	g, r, peer := x.gate, x.request, x.connection.peer
-	v, now, tried := g.cfg.Follower.View(), g.daemon.Now(), 0
+	g := x.gate
+	r := x.request
+	peer := x.connection.peer
+	v := g.cfg.Follower.View()
+	now := g.daemon.Now()
+	tried := 0
 	if address := r.CallbackAddress(); address != "" {
 		err = g.records.each(callbackKey(r.Outbound, address), func(found *record) bool {
 			// An SMF that has restarted gives the callbacks of its lost sessions to new ones, perhaps with another
@@ -196,7 +201,8 @@ func (x *exchange) decide() (err error) {
 			}
 		}
 	}
-	if x.decision = d; d.Verdict == slicing.Allow {
+	x.decision = d
+	if d.Verdict == slicing.Allow {
 		g.decisions.WithLabelValues("request", "accepted").Inc()
 		return nil
 	}
@@ -243,7 +249,8 @@ func (x *exchange) filter(subject string, code reason.Code, h http.Header, body 
 // send hands the request to a connection, and reads the whole answer. It continues if the sender has gone, so that no
 // sender can hide a creation or a release from the gate.
 func (x *exchange) send(transport http.RoundTripper, to *url.URL) (err error) {
-	h, r := x.incoming, x.request
+	h := x.incoming
+	r := x.request
 	if !x.observed {
 		r.RemoveRouting(h.Header)
 	}
@@ -301,7 +308,8 @@ func (x *exchange) leadsElsewhere() bool {
 }
 
 func (x *exchange) newRecord() *record {
-	owner, now := x.connection.peer.Networks[0], x.gate.daemon.Now()
+	owner := x.connection.peer.Networks[0]
+	now := x.gate.daemon.Now()
 	if x.decision.Partner != "" {
 		owner = x.decision.Partner.Network()
 	}
@@ -325,7 +333,10 @@ func (x *exchange) closeReplaced(created *record, succeeded bool) (err error) {
 	errEach := s.each(key(created.Name), func(old *record) bool {
 		if succeeded || old.Partner == created.Partner {
 			next := *old
-			next.Name, next.Replaced, next.Brief, next.Used = nil, true, true, created.Used
+			next.Name = nil
+			next.Replaced = true
+			next.Brief = true
+			next.Used = created.Used
 			err = errors.Join(s.replace(old.key, old, &next), s.sync())
 		}
 		return err == nil
@@ -342,8 +353,11 @@ func (x *exchange) callbacks() (keys [][]byte) {
 
 // settle brings the records in line with the answer, durably, before the sender sees it.
 func (x *exchange) settle(created *record) (err error) {
-	r, s, now := x.request, x.gate.records, x.gate.daemon.Now()
-	succeeded, moved := x.answer.StatusCode/100 == 2, !r.Callback && len(r.Callbacks) > 0
+	r := x.request
+	s := x.gate.records
+	now := x.gate.daemon.Now()
+	succeeded := x.answer.StatusCode/100 == 2
+	moved := !r.Callback && len(r.Callbacks) > 0
 	switch {
 	case created != nil && succeeded:
 		location := &r.URL
@@ -368,7 +382,8 @@ func (x *exchange) settle(created *record) (err error) {
 		return x.forgetReleased()
 	case succeeded && (moved || now.Sub(time.Unix(x.record.Used, 0)) > 24*time.Hour):
 		next := *x.record
-		if next.Used = now.Unix(); moved {
+		next.Used = now.Unix()
+		if moved {
 			next.Callbacks, next.SMF = x.callbacks(), cmp.Or(x.smf, next.SMF)
 		}
 		err = s.replace(next.key, x.record, &next)
@@ -381,7 +396,8 @@ func (x *exchange) settle(created *record) (err error) {
 // forgetReleased closes the way to what the sender has ended on its own side. That does not depend on the answer,
 // because the sender may give the addresses to other sessions.
 func (x *exchange) forgetReleased() error {
-	r, s := x.request, x.gate.records
+	r := x.request
+	s := x.gate.records
 	if r.Released() {
 		return x.broken(s.removeIf(context.Background(), callbackKey(r.Outbound, r.CallbackAddress()),
 			func(found *record) bool {

@@ -174,7 +174,9 @@ func (g *Gate) serverCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error)
 // admit decides on a handshake, and fills in who the peer is. TLS calls it through VerifyConnection, because it skips
 // VerifyPeerCertificate when it resumes a session.
 func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKeyUsage, dialled slicing.Network) error {
-	c.peer, c.chain, c.usage = slicing.NewPeer(chain), chain, usage
+	c.peer = slicing.NewPeer(chain)
+	c.chain = chain
+	c.usage = usage
 	d := slicing.Decide(g.cfg.Follower.View(), c.peer, nil, g.daemon.Now())
 	if dialled != "" && !slices.Contains(c.peer.Networks, dialled) {
 		d = slicing.Decision{
@@ -186,7 +188,8 @@ func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKey
 	if d.Verdict == slicing.Allow {
 		return nil
 	}
-	if g.report("handshake", c, d.Err(), !g.tolerates(c, d)); g.tolerates(c, d) {
+	g.report("handshake", c, d.Err(), !g.tolerates(c, d))
+	if g.tolerates(c, d) {
 		return nil
 	}
 	return d.Err()
@@ -307,8 +310,12 @@ func writeProblem(w http.ResponseWriter, err error) {
 
 // tune makes a server speak only HTTP/2, with timeouts that suit the long-lived connections of N32.
 func tune(s *http.Server) {
-	s.Protocols, s.HTTP2, s.MaxHeaderBytes = http2Only(), pings(), maxHeader
-	s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = readTimeout, 0, idleTimeout
+	s.Protocols = http2Only()
+	s.HTTP2 = pings()
+	s.MaxHeaderBytes = maxHeader
+	s.ReadTimeout = readTimeout
+	s.WriteTimeout = 0
+	s.IdleTimeout = idleTimeout
 }
 
 // shutDown sends GOAWAY, and closes the connections that are still open after the grace period.

@@ -28,7 +28,8 @@ func (g *Gate) memoryOf(n slicing.Network) *memory {
 // hold changes the size of the part. If the partner then uses too much, it releases the part and fails.
 func (m *memory) hold(bytes int64) error {
 	used := m.partner.Add(bytes - m.held)
-	if m.held = bytes; used > partnerMemory {
+	m.held = bytes
+	if used > partnerMemory {
 		m.release()
 		return reason.New(reason.RateLimited, "the partner's connections and messages in progress need too much memory")
 	}

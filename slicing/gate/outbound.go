@@ -56,7 +56,8 @@ func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
 		return slices.ContainsFunc(g.cfg.Follower.View().Local, func(p slicing.PLMN) bool { return p.Network() == n })
 	}
 	if len(r.To.Networks) == 2 && own(r.To.Networks[0]) {
-		r.To.Networks, h.Host = r.To.Networks[1:], ""
+		r.To.Networks = r.To.Networks[1:]
+		h.Host = ""
 	}
 	var to *route
 	if len(r.To.Networks) > 0 {
@@ -115,7 +116,8 @@ func (r *route) send(x *exchange) error {
 		return err
 	}
 	before := x.sent
-	if err = x.pass(&c.connection, c, &url.URL{Scheme: "https", Host: r.address}); x.sent == before {
+	err = x.pass(&c.connection, c, &url.URL{Scheme: "https", Host: r.address})
+	if x.sent == before {
 		c.Release()
 	}
 	return err
@@ -143,7 +145,8 @@ func (r *route) reserve(ctx context.Context) (*outbound, error) {
 	r.gate.track(&c.connection)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.open = append(r.open, c); r.retired {
+	r.open = append(r.open, c)
+	if r.retired {
 		go c.retire(r.gate)
 	}
 	return c, err

@@ -43,7 +43,8 @@ func resourceKey(outbound bool, address string) key { return keyOf("r", outbound
 func callbackKey(outbound bool, address string) key { return keyOf("c", outbound, address) }
 
 func keyOf(table string, outbound bool, address string) key {
-	sum, direction := sha256.Sum256([]byte(address)), "<"
+	sum := sha256.Sum256([]byte(address))
+	direction := "<"
 	if outbound {
 		direction = ">"
 	}
@@ -87,7 +88,8 @@ func openRecords(dir string, log *slog.Logger) (*records, error) {
 	// ImmediateSuccessor does not fit this Split. Pebble needs it only for range keys and NextPrefix, which are not
 	// used.
 	byFirstKey := *pebble.DefaultComparer
-	byFirstKey.Name, byFirstKey.Split = "quorate.gate", func(k []byte) int { return min(len(k), keySize) }
+	byFirstKey.Name = "quorate.gate"
+	byFirstKey.Split = func(k []byte) int { return min(len(k), keySize) }
 	options := &pebble.Options{Logger: databaseLog{log}, FormatMajorVersion: pebble.FormatNewest, Comparer: &byFirstKey,
 		MemTableSize: memTableSize, CacheSize: cacheSize}
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })

@@ -53,7 +53,8 @@ func (x *exchange) noteSMF(h http.Header, body []byte, address string, sent int6
 		return nil, nil
 	}
 	host, _, _ := strings.Cut(address, "/")
-	s, m := x.gate.records, &smf{Host: host, ID: id, Since: max(sent, started)}
+	s := x.gate.records
+	m := &smf{Host: host, ID: id, Since: max(sent, started)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, err := s.timesOf(m)
@@ -75,7 +76,8 @@ func (x *exchange) lost() (bool, error) {
 	if x.request.Outbound || x.record == nil || x.record.SMF == nil {
 		return false, nil
 	}
-	g, m := x.gate, x.record.SMF
+	g := x.gate
+	m := x.record.SMF
 	times, err := g.records.timesOf(m)
 	if lost := times[0] > times[1] || times[2] > m.Since; lost || err != nil || g.cfg.NRF == nil {
 		return lost, x.broken(err)

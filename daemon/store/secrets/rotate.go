@@ -98,7 +98,8 @@ func (s *Store) rotateColumn(ctx context.Context, column, id string, to key) (da
 		if err != nil || len(rows) == 0 {
 			return cmp.Or(err, damaged)
 		}
-		after, args = "AND "+id+" > $2", []any{to.id, rows[len(rows)-1].id}
+		after = "AND " + id + " > $2"
+		args = []any{to.id, rows[len(rows)-1].id}
 		var readable []row
 		for _, r := range rows {
 			if secret, err := s.Decrypt(column, r.id, r.old); err != nil {
@@ -129,7 +130,8 @@ func (s *Store) RemoveOldKeys(ctx context.Context) (ids []string, err error) {
 		return nil, nil
 	}
 	for _, use := range uses[:n] {
-		if ids = append(ids, use.ID); use.Values > 0 {
+		ids = append(ids, use.ID)
+		if use.Values > 0 {
 			return nil, reason.New(reason.BadRequest, "%d values still need the key %s; rotate the secrets first",
 				use.Values, use.ID)
 		}

@@ -120,7 +120,8 @@ func fill(ctx context.Context, to, from *sql.DB, schema fs.FS) (moved Moved, _ e
 		if err != nil {
 			return moved, fmt.Errorf("copying the table %s: %w", t.name, err)
 		}
-		moved.Tables, moved.Rows = moved.Tables+1, moved.Rows+rows
+		moved.Tables = moved.Tables + 1
+		moved.Rows = moved.Rows + rows
 	}
 	for _, t := range tables {
 		if err := t.compare(ctx, from, tx); err != nil {

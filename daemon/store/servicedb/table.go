@@ -67,7 +67,8 @@ type cursor struct {
 // Values returns the current row. Each value is nil, an int64, a string or a []byte. SQLite does not enforce types, so
 // the column decides between the last two.
 func (c *cursor) Values() ([]any, error) {
-	values, into := make([]any, len(c.columns)), make([]any, len(c.columns))
+	values := make([]any, len(c.columns))
+	into := make([]any, len(c.columns))
 	for i := range values {
 		into[i] = &values[i]
 	}

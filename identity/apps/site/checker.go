@@ -189,7 +189,8 @@ func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
 	now := c.cfg.Now()
 	problem, withdrawn := inspect(ctx, c.cfg.Web, app)
 	// NULL keeps the earlier proof, and 0 ends it.
-	until, due := sql.NullInt64{Valid: withdrawn}, now.Add(retryInterval)
+	until := sql.NullInt64{Valid: withdrawn}
+	due := now.Add(retryInterval)
 	if problem == "" {
 		until, due = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}, now.Add(checkInterval)
 	}
@@ -248,7 +249,8 @@ func (c *Checker) Forget(ctx context.Context, id string) error {
 // need none. A database failure has its own alert.
 func (c *Checker) Expiries(ctx context.Context) []daemon.Expiry {
 	list, _ := store.Collect(ctx, c.cfg.DB, func(e *daemon.Expiry) []any {
-		e.Kind, e.Automatic = "app_proof", true
+		e.Kind = "app_proof"
+		e.Automatic = true
 		return []any{&e.Name, store.Millis(&e.At)}
 	}, `SELECT id, valid_until FROM app_proofs WHERE operator = $1 AND valid_until > 0 ORDER BY valid_until`,
 		c.cfg.Ledger.Operator())

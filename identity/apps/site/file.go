@@ -136,7 +136,8 @@ func inspect(ctx context.Context, web *http.Client, app *apps.App) (problem stri
 		if f, err := fetch(ctx, web, p.URL); err != nil {
 			problems = append(problems, fmt.Sprintf("%s cannot be read: %.300s", p.URL, err.Error()))
 		} else if lack := f.lacks(p.File); lack != "" {
-			problems, withdrawn = append(problems, p.URL+" "+lack), true
+			problems = append(problems, p.URL+" "+lack)
+			withdrawn = true
 		}
 	}
 	// A server chooses parts of an error, and the database stores only text.

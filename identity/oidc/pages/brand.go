@@ -38,7 +38,8 @@ func (b Brand) load() (l logo, err error) {
 		l.data, err = files.ReadFile("assets/icon.svg")
 		return logo{"image/svg+xml", l.data}, err
 	}
-	if l.mediaType = mime.TypeByExtension(filepath.Ext(b.Logo)); !strings.HasPrefix(l.mediaType, "image/") {
+	l.mediaType = mime.TypeByExtension(filepath.Ext(b.Logo))
+	if !strings.HasPrefix(l.mediaType, "image/") {
 		return l, fmt.Errorf("the name of the logo %s must end in .svg, .png, .jpg or .webp", b.Logo)
 	}
 	l.data, err = input.ReadSmall(b.Logo, maxLogo)

@@ -341,7 +341,8 @@ func (t texts) inline(operator string) (string, error) {
 		source.Write(data)
 	}
 	return plainText.ReplaceAllStringFunc(source.String(), func(action string) string {
-		text, err := operator, error(nil)
+		text := operator
+		err := error(nil)
 		if match := plainText.FindStringSubmatch(action); match[2] != "" {
 			text, err = t.format(match[1], operator)
 		} else if match[1] != "" {

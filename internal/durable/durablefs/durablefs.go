@@ -21,7 +21,8 @@ const category = vfs.WriteCategoryUnspecified
 // directory. When it returns nil, the new content is durable. An earlier crash may leave a temporary file, which the
 // next Replace overwrites.
 func Replace(fsys vfs.FS, name string, data []byte) error {
-	dir, tmp := path.Dir(name), name+".tmp"
+	dir := path.Dir(name)
+	tmp := name + ".tmp"
 	if err := writeSynced(fsys, tmp, bytes.Clone(data)); err != nil {
 		return fmt.Errorf("replacing %s: %w", name, err)
 	}

@@ -85,7 +85,8 @@ func (r *Reader) Done() bool { return !r.Bad && len(r.Rest) == 0 }
 // Head reads a head of the given major type and returns its argument.
 func (r *Reader) Head(major byte) uint64 {
 	n, rest, ok := cutHead(r.Rest, major)
-	if r.Bad = r.Bad || !ok; r.Bad {
+	r.Bad = r.Bad || !ok
+	if r.Bad {
 		return 0
 	}
 	r.Rest = rest
@@ -98,7 +99,8 @@ func (r *Reader) Uint() uint64 { return r.Head(Uint) }
 // Bytes reads a byte string without copying it.
 func (r *Reader) Bytes() []byte {
 	n := r.Head(Bytes)
-	if r.Bad = r.Bad || n > uint64(len(r.Rest)); r.Bad {
+	r.Bad = r.Bad || n > uint64(len(r.Rest))
+	if r.Bad {
 		return nil
 	}
 	p := r.Rest[:n:n]
@@ -115,7 +117,8 @@ func (r *Reader) Fixed(to []byte) {
 
 // Expect consumes the next byte, which must equal b. It is used for one-byte heads and map keys.
 func (r *Reader) Expect(b byte) {
-	if r.Bad = r.Bad || len(r.Rest) == 0 || r.Rest[0] != b; !r.Bad {
+	r.Bad = r.Bad || len(r.Rest) == 0 || r.Rest[0] != b
+	if !r.Bad {
 		r.Rest = r.Rest[1:]
 	}
 }
@@ -124,7 +127,8 @@ func (r *Reader) Expect(b byte) {
 // or the remaining input.
 func (r *Reader) ArrayLen(limit uint64) int {
 	n := r.Head(Array)
-	if r.Bad = r.Bad || n > limit || n > uint64(len(r.Rest)); r.Bad {
+	r.Bad = r.Bad || n > limit || n > uint64(len(r.Rest))
+	if r.Bad {
 		return 0
 	}
 	return int(n)

@@ -60,7 +60,8 @@ func openIndex(fsys vfs.FS, dir string, log *slog.Logger) (*index, error) {
 		LBaseMaxBytes:         baseLevel,
 	}
 	for i := range o.Levels {
-		o.Levels[i].FilterPolicy, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), tableIndex
+		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
+		o.Levels[i].IndexBlockSize = tableIndex
 		if i > 0 {
 			o.TargetFileSizes[i] = mergedTable // level 0 keeps the default
 		}
@@ -83,7 +84,9 @@ func openPebble(dir string, o *pebble.Options, log *slog.Logger) (*pebble.DB, er
 		db  *pebble.DB
 		err error
 	}
-	done, failed, open := make(chan opened, 1), make(chan error), make(chan struct{})
+	done := make(chan opened, 1)
+	failed := make(chan error)
+	open := make(chan struct{})
 	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
 		log.Error("index", "msg", err)
 		select {
@@ -146,7 +149,8 @@ func records(r pebble.Reader, kind record.Kind, prefix, past []byte) iter.Seq2[r
 			}
 			return
 		}
-		low, high := state.Key(kind, prefix), after(state.Key(kind, prefix))
+		low := state.Key(kind, prefix)
+		high := after(state.Key(kind, prefix))
 		if past != nil {
 			// Start at the smallest key greater than past.
 			low = slices.MaxFunc([][]byte{low, append(state.Key(kind, past), 0)}, bytes.Compare)
@@ -200,7 +204,8 @@ var keySizes = map[record.Kind]int{
 func after(prefix []byte) []byte {
 	out := append([]byte{}, prefix...)
 	for i := len(out) - 1; i >= 0; i-- {
-		if out[i]++; out[i] != 0 {
+		out[i]++
+		if out[i] != 0 {
 			return out[:i+1]
 		}
 	}

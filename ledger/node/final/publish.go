@@ -25,7 +25,8 @@ func (s *Store) Publish(note []byte, st *state.State) error {
 			return err
 		}
 	}
-	ch, first := st.Channel(), s.origin == ""
+	ch := st.Channel()
+	first := s.origin == ""
 	head := ledger.Head{Channel: ch.Channel, Origin: v.Origin, Height: ch.Height, Size: v.Size, Root: v.Root,
 		Note: note, Time: time.Unix(int64(v.Time), 0).UTC()}
 	s.origin = v.Origin

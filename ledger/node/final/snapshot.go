@@ -91,7 +91,8 @@ func (c *compressedChunks) of(ctx context.Context, v *View) ([]byte, error) {
 	padTo(v.State.Chunks().Len())
 	w.Flush()
 	zip.Close()
-	c.root, c.body = v.State.Chunks().Root(), body.Bytes()
+	c.root = v.State.Chunks().Root()
+	c.body = body.Bytes()
 	return c.body, nil
 }
 
@@ -169,17 +170,20 @@ func (v *View) changedChunks(size uint64) ([]uint64, error) {
 		return nil, fmt.Errorf("reading the changed status chunks: %w", err)
 	}
 	defer it.Close()
-	changed, read := map[uint64]bool{}, 0
+	changed := map[uint64]bool{}
+	read := 0
 	// No status may be set in a new chunk.
 	for number := ledger.Chunks(max(size, 1) - 1); number < v.State.Chunks().Len(); number++ {
-		if changed[number] = true; len(changed) > maxUpdateChunks {
+		changed[number] = true
+		if len(changed) > maxUpdateChunks {
 			return nil, ledger.ErrNotFound
 		}
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		for list := it.Value(); len(list) >= 8; list = list[8:] {
 			changed[binary.BigEndian.Uint64(list)] = true
-			if read++; read > maxUpdateChanges || len(changed) > maxUpdateChunks {
+			read++
+			if read > maxUpdateChanges || len(changed) > maxUpdateChunks {
 				return nil, ledger.ErrNotFound
 			}
 		}

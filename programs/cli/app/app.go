@@ -166,7 +166,8 @@ earlier secrets and keys end after the overlap at the latest. After a leak, pass
 		if overlap < 0 || overlap > oidc.MaxOverlap {
 			return input.BadFlag("overlap", "--overlap is %v, but must be from 0 to %v", overlap, oidc.MaxOverlap)
 		}
-		r.ID, r.Overlap = args[0], uint32(overlap.Seconds())
+		r.ID = args[0]
+		r.Overlap = uint32(overlap.Seconds())
 		return readKeySet(jwks, &r.JWKS)
 	}, showApp)
 	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's new public keys")
@@ -257,7 +258,8 @@ func readKeySet(path string, into **jose.JSONWebKeySet) error {
 		return input.BadFlag("jwks", `%s is not a JWK set of the form {"keys": [...]}`, path)
 	}
 	for i, key := range set.Keys {
-		if set.Keys[i] = key.Public(); !set.Keys[i].Valid() {
+		set.Keys[i] = key.Public()
+		if !set.Keys[i].Valid() {
 			return input.BadFlag("jwks", "key %d in %s has no public key", i+1, path)
 		}
 	}

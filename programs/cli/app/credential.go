@@ -121,7 +121,8 @@ func updateIssuers(
 		case errors.Is(err, ledger.ErrNotFound) && old[name] == nil:
 			results = append(results, fetched{name, "none", "it has issued no credentials"})
 		default:
-			results, proof = append(results, fetched{name, "failed", err.Error()}), old[name]
+			results = append(results, fetched{name, "failed", err.Error()})
+			proof = old[name]
 		}
 		if proof != nil {
 			proofs[name] = proof

@@ -106,7 +106,9 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	if a.cfg.MaxAge <= 0 || a.cfg.MaxLag <= 0 || a.interval <= 0 {
 		return input.Usage(errors.New("--max-age, --max-lag and --interval must be greater than zero"))
 	}
-	a.cfg.Now, a.cfg.Random, a.cfg.Log = time.Now, rand.Reader, slog.New(slog.NewTextHandler(warn, nil))
+	a.cfg.Now = time.Now
+	a.cfg.Random = rand.Reader
+	a.cfg.Log = slog.New(slog.NewTextHandler(warn, nil))
 	if !a.once {
 		stop := daemon.SurviveHangups(a.cfg.Log)
 		defer stop()
@@ -159,7 +161,8 @@ func (a *auditRun) keepAuditing(ctx context.Context, keeper *trustpolicy.Keeper,
 	}
 	keeper.Monitor(d)
 	d.WatchDisk(a.cfg.Dir)
-	report, with := d.Reported("round"), promauto.With(d.Metrics)
+	report := d.Reported("round")
+	with := promauto.With(d.Metrics)
 	alarms := with.NewGauge(prometheus.GaugeOpts{
 		Name: "quorate_audit_open_alarms",
 		Help: "Alarms of the auditor that are open.",

@@ -76,7 +76,10 @@ with 3. If no node answers, it exits with 4.`,
 		if err != nil {
 			return err
 		}
-		s.cmd, s.emit, s.client, s.fresh = cmd, emit, c, time.Now()
+		s.cmd = cmd
+		s.emit = emit
+		s.client = c
+		s.fresh = time.Now()
 		s.name = gov.Names(cmd.Context(), c)
 		err = s.run(cmd.Context(), from)
 		if cmd.Context().Err() != nil && errors.Is(err, context.Canceled) {
@@ -145,7 +148,8 @@ func (s *followRun) run(ctx context.Context, from uint64) error {
 
 // apply prints verified entries and then stores the position. A crash in between makes the next run print them again.
 func (s *followRun) apply(b *follow.Batch) error {
-	s.fresh, s.warned = b.AsOf, false
+	s.fresh = b.AsOf
+	s.warned = false
 	for _, e := range b.Events {
 		if err := s.emit(e); err != nil {
 			return input.Usage(fmt.Errorf("writing: %w", err))
@@ -174,7 +178,8 @@ func eventLine(e wire.Event, name func(id string) string) string {
 		counts := map[reason.Code]int{}
 		var order []reason.Code
 		for _, v := range e.Transaction.Verdicts {
-			if counts[v.Code]++; counts[v.Code] == 1 {
+			counts[v.Code]++
+			if counts[v.Code] == 1 {
 				order = append(order, v.Code)
 			}
 		}

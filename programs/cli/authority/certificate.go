@@ -160,7 +160,8 @@ still get a new one.`,
 	cli.Irreversible(cmd, "This revokes the certificate ARGS permanently.")
 	return admincmd.Call(cmd, "/admin/certificates/revoke", &in, func(args []string) error {
 		code, err := input.Named("reason", *why, input.RevocationReasons)
-		in.Serial, in.Reason = args[0], int(code)
+		in.Serial = args[0]
+		in.Reason = int(code)
 		return err
 	}, cli.Line(func(r enroll.Record) string { return fmt.Sprintf("revoked  %s", r.Serial) }))
 }

@@ -192,7 +192,8 @@ the names of --challenge-name by passing challenges. See docs/guides/operator/ac
 		Example: `  quorate authority credential add --allow www.op-one.example --json
   quorate authority credential add --open --challenge-name '*.op-one.example' --challenge-network 10.0.0.0/8`,
 	}
-	apply, settings := settingsFlags(cmd), new(enroll.CredentialSettings)
+	apply := settingsFlags(cmd)
+	settings := new(enroll.CredentialSettings)
 	cmd.Flags().BoolVar(&settings.Open, "open", false, "let any ACME client get the names by challenges alone")
 	cmd.Flags().StringVar(&settings.Directory, "directory", "",
 		"name of the credential's own ACME directory, /acme/NAME/directory; default with --open: open")
@@ -259,7 +260,8 @@ them in the background. "quorate authority certificate list --credential ID" sho
 		"This revokes the credential ARGS permanently, and with --certificates also its certificates.")
 	return admincmd.Call(cmd, credentialRoutes+"revoke", &in, admincmd.FirstArgument(&in.ID),
 		func(w io.Writer, r operator.RevokedCredential) error {
-			if cli.PrintLine(w, "revoked  %s", r.ID); in.Certificates {
+			cli.PrintLine(w, "revoked  %s", r.ID)
+			if in.Certificates {
 				cli.PrintLine(w, "revoking %s", cli.Count(int(r.Scheduled), "certificate"))
 			}
 			return nil

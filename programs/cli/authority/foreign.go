@@ -98,7 +98,9 @@ ones. The list of CRLs has URLs, or else only the word "chains" for those that t
 	f.StringSliceVar(&in.CRLs, "crl", nil,
 		`URLs of the vendor's CRLs, or "none" (default: those in the devices' chains)`)
 	if add {
-		cmd.Use, cmd.Short, cmd.Args = "add NAME FILE...", "Register a vendor's CA certificates", cobra.MinimumNArgs(2)
+		cmd.Use = "add NAME FILE..."
+		cmd.Short = "Register a vendor's CA certificates"
+		cmd.Args = cobra.MinimumNArgs(2)
 		cmd.Long = `Register a vendor's CA certificates. The vendor signs nothing. The files have its root, and the
 intermediates that its devices do not send. NAME gets the prefix "foreign-", and stands for the vendor in the
 inventory and in DNS names.
@@ -137,7 +139,8 @@ A device enrols once a delivery note lists it; see quorate authority delivery-no
 				return out, err
 			}
 			api = api.IfUnchanged(old.CA)
-			in.Identifier, in.Profile = old.Identifier, old.Profile
+			in.Identifier = old.Identifier
+			in.Profile = old.Profile
 			if !f.Changed("admit-all") {
 				in.AdmitAll = old.AdmitAll
 			}
@@ -157,7 +160,8 @@ func changeCertificates(f *pflag.FlagSet, old, added [][]byte) (next [][]byte, e
 	var hashes []string
 	for _, der := range slices.Concat(old, added) {
 		if hash := fmt.Sprintf("%x", ledger.Sum(der)); byHash[hash] == nil {
-			byHash[hash], hashes = der, append(hashes, hash)
+			byHash[hash] = der
+			hashes = append(hashes, hash)
 		}
 	}
 	hashes, err = cli.ChangeList(f, "certificate", hashes)
@@ -193,7 +197,8 @@ func newForeignRemove(cmd *cobra.Command, path string) *cobra.Command {
 	cmd.Flags().BoolVar(&in.Revoke, "revoke", false, revokeHelp)
 	cli.Irreversible(cmd, "This removes ARGS, and with --revoke also revokes the enrolled devices that it admitted.")
 	return admincmd.Call(cmd, path, &in, func(args []string) error {
-		in.CA, in.Note = foreignName(args[0]), strings.Join(args[1:], "")
+		in.CA = foreignName(args[0])
+		in.Note = strings.Join(args[1:], "")
 		return nil
 	}, cli.Line(func(removed operator.ForeignName) string { return "removed " + cmp.Or(removed.Note, removed.CA) }))
 }
@@ -234,10 +239,12 @@ name.`,
 		}
 		defer file.Close()
 		entries, err := foreign.ReadNote(file, args[1])
-		part.CA, part.Name = foreignName(args[0]), filepath.Base(args[1])
+		part.CA = foreignName(args[0])
+		part.Name = filepath.Base(args[1])
 		for rest := entries; err == nil && len(rest) > 0; rest = rest[len(part.Entries):] {
 			var out operator.NoteImport
-			part.Entries, part.Last = rest[:min(len(rest), foreign.PartSize)], len(rest) <= foreign.PartSize
+			part.Entries = rest[:min(len(rest), foreign.PartSize)]
+			part.Last = len(rest) <= foreign.PartSize
 			err = api.Call(ctx, http.MethodPost, "/admin/delivery-notes/import", part, &out)
 			part.Import = out.Import
 		}

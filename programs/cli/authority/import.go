@@ -95,11 +95,14 @@ func runImport(
 	ctx context.Context, service operator.ImportClient, items iter.Seq2[imported.Item, error], dryRun bool,
 	stderr io.Writer,
 ) (*importResult, error) {
-	result, bar, storing := &importResult{DryRun: dryRun}, progress.New(stderr, 0), false
+	result := &importResult{DryRun: dryRun}
+	bar := progress.New(stderr, 0)
+	storing := false
 	defer func() { bar.Stop() }()
 	counted := func(yield func(imported.Item, error) bool) {
 		for item, err := range items {
-			if bar.Add(1); item.Certificate != nil {
+			bar.Add(1)
+			if item.Certificate != nil {
 				result.Read.Certificates++
 			} else if item.Revocation != nil {
 				result.Read.Revocations++
@@ -114,7 +117,8 @@ func runImport(
 		Storing: func(p imported.Progress) {
 			if !storing {
 				bar.Stop()
-				bar, storing = progress.New(stderr, p.Staged), true
+				bar = progress.New(stderr, p.Staged)
+				storing = true
 			}
 			bar.Add(p.Stored - bar.Done())
 		},
@@ -122,7 +126,9 @@ func runImport(
 	if err != nil {
 		return nil, err
 	}
-	result.Certificates, result.Attached, result.Revocations = p.Certificates, p.Attached, p.Revocations
+	result.Certificates = p.Certificates
+	result.Attached = p.Attached
+	result.Revocations = p.Revocations
 	result.Findings = p.Findings
 	status, err := service.Status(ctx)
 	for _, i := range status.Issuers {
@@ -187,7 +193,8 @@ func showURLs(w io.Writer, urls []operator.ImportedURL) {
 			fmt.Fprintln(w)
 			cli.PrintLine(w, "%s", heading(u))
 		}
-		if cli.PrintLine(w, "  %-6s  %s", u.Kind, u.URL); u.Problem != "" {
+		cli.PrintLine(w, "  %-6s  %s", u.Kind, u.URL)
+		if u.Problem != "" {
 			cli.PrintLine(w, "          NOT SERVED: %s", u.Problem)
 		}
 	}

@@ -131,7 +131,8 @@ func newInventoryUpdate() *cobra.Command {
 	lists := []string{authority.AttributeDNS, authority.AttributeIP}
 	cli.RemoveFlags(cmd, lists...)
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (r catalog.Row, _ error) {
-		if change.Device = args[0]; cmd.Flags().Changed("template") {
+		change.Device = args[0]
+		if cmd.Flags().Changed("template") {
 			change.Template = template
 		}
 		for _, arg := range args[1:] {

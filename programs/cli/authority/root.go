@@ -56,7 +56,8 @@ func rootHeaders() []string {
 }
 
 func rootRow(r issuers.RootInfo) []any {
-	state, crlExpiry := "current", "no CRL"
+	state := "current"
+	crlExpiry := "no CRL"
 	if r.Retired {
 		state = "retired"
 	}

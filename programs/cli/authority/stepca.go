@@ -21,7 +21,8 @@ func orFromStepCA(cmd *cobra.Command) *cobra.Command {
 	cmd.MarkFlagsRequiredTogether("from-step-ca", "config")
 	cmd.MarkFlagsMutuallyExclusive("from-step-ca", "credential")
 	cmd.MarkFlagsMutuallyExclusive("from-step-ca", "dry-run")
-	checkFiles, importFiles := cmd.Args, cmd.RunE
+	checkFiles := cmd.Args
+	importFiles := cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if *stepPath == "" {
 			return checkFiles(cmd, args)

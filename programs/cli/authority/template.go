@@ -67,7 +67,11 @@ systems through their credential.`,
 			Example: "  quorate authority template default --service admin.json small-cell ran",
 		},
 			"/admin/templates/default", &choice,
-			func(args []string) error { choice.Profile, choice.Name = args[0], args[1]; return nil },
+			func(args []string) error {
+				choice.Profile = args[0]
+				choice.Name = args[1]
+				return nil
+			},
 			showTemplate),
 		newTemplateRender(),
 		admincmd.Call(cli.Irreversible(&cobra.Command{
@@ -103,14 +107,16 @@ func sourceFlags(cmd *cobra.Command, source *operator.TemplateSource, kind autho
 		"accepted key types: p256, p384, ed25519, rsa2048, rsa3072, rsa4096; default: those of the kind")
 	lifetime := f.Duration("valid", 0, "lifetime of the certificates, such as 720h; default: that of the kind")
 	return func() error {
-		if source.Validity = int64(*lifetime / time.Second); f.Changed("valid") && source.Validity <= 0 {
+		source.Validity = int64(*lifetime / time.Second)
+		if f.Changed("valid") && source.Validity <= 0 {
 			return input.Usage(errors.New("--valid must be at least a second"))
 		}
 		if source.File == "" {
 			return nil
 		}
 		text, err := input.ReadSmall(source.File, authority.MaxText)
-		if source.Text = string(text); err == nil && len(text) == 0 {
+		source.Text = string(text)
+		if err == nil && len(text) == 0 {
 			err = input.Usage(fmt.Errorf("%s is empty", source.File))
 		}
 		return err
@@ -125,7 +131,8 @@ func newTemplateChange(verb string, cmd *cobra.Command) *cobra.Command {
 		cli.RemoveFlags(cmd, "key-type")
 	}
 	run := func(ctx context.Context, api *admin.Client, args []string) (t catalog.Template, err error) {
-		if source.Name = args[0]; len(args) > 1 {
+		source.Name = args[0]
+		if len(args) > 1 {
 			source.File = args[1]
 		}
 		if verb == "update" && cli.ListGiven(cmd.Flags(), "key-type") {

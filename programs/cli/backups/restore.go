@@ -126,7 +126,8 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.Context = name; r.AdminFile != "" && os.Remove(r.AdminFile) == nil {
+	r.Context = name
+	if r.AdminFile != "" && os.Remove(r.AdminFile) == nil {
 		r.AdminFile = ""
 	}
 	r.PolicyExpired, err = cli.RenewExpiredContext(ctx, name, r.SoleMember)

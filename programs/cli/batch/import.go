@@ -106,7 +106,8 @@ func (o *writing) add(r *report, cfg batch.ImporterConfig, sources []string) err
 				return nil, err
 			}
 		}
-		r.summary.Repeated, r.summary.Ignored = im.Repeated, im.Ignored+im.Unsigned
+		r.summary.Repeated = im.Repeated
+		r.summary.Ignored = im.Ignored + im.Unsigned
 		if im.Repeated > 0 {
 			r.note("skipped %s that the batch already had", cli.Count(im.Repeated, "certificate"))
 		}

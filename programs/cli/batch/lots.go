@@ -109,7 +109,8 @@ func (a *approving) with(
 
 // writeOffer writes operations to the --offer file. With --json, the totals follow the offer as a second object.
 func writeOffer(s *signing.Session, r *report, bodies [][]byte, owner ledger.OrgID) error {
-	if r.progress.Stop(); len(bodies) == 0 {
+	r.progress.Stop()
+	if len(bodies) == 0 {
 		return emptyError("the offer")
 	}
 	return s.WriteOffer(bodies, ledger.EachAlone, owner)
@@ -208,7 +209,8 @@ func remove(r *report, f *batch.File, path, signer string, only batch.Selection)
 	if err != nil {
 		return fmt.Errorf("%s was not changed: %w", path, err)
 	}
-	r.summary.Batch, r.summary.File = f.ID().String(), path
+	r.summary.Batch = f.ID().String()
+	r.summary.File = path
 	if _, err := os.Stat(removed); err == nil {
 		r.summary.Removed = removed
 		r.note("the removed boards are not revoked; to stop them for ever, the admins run: quorate cert revoke --scope key --signer KEY... %s", removed)

@@ -67,7 +67,8 @@ func (o *writing) write(
 	if err := commit(append(first, file)...); err != nil {
 		return err
 	}
-	r.summary.Batch, r.summary.File = w.ID().String(), o.out
+	r.summary.Batch = w.ID().String()
+	r.summary.File = o.out
 	r.note("batch %s  %s  %s", w.ID(), o.out, cli.Count(w.Len(), "certificate"))
 	return nil
 }
@@ -149,7 +150,8 @@ func (m *making) generate(r *report, rows *batch.Rows, cfg batch.MakeConfig, rec
 	}
 	defer keys.discard()
 	return m.write(r, nil, "made", rows.Len, func(w *batch.Writer) ([]*output, error) {
-		if cfg.KeyArchive = keys; len(recipients) == 0 {
+		cfg.KeyArchive = keys
+		if len(recipients) == 0 {
 			return []*output{keys}, batch.Make(r.cmd.Context(), w, rows, cfg, r.add)
 		}
 		encrypted, err := age.Encrypt(keys, recipients...)

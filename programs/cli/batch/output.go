@@ -67,7 +67,8 @@ func commit(outputs ...*output) error {
 
 // discard removes the file unless it was committed. Its errors do not matter.
 func (o *output) discard() {
-	if _ = o.f.Close(); !o.direct {
+	_ = o.f.Close()
+	if !o.direct {
 		_ = os.Remove(o.f.Name())
 	}
 }

@@ -100,7 +100,8 @@ func reportCommand(cmd *cobra.Command, run func(r *report, args []string) error)
 		if r.progress == nil {
 			return r.result, err
 		}
-		if r.progress.Stop(); r.file != nil {
+		r.progress.Stop()
+		if r.file != nil {
 			defer r.file.discard()
 		}
 		if err == signing.Offered {
@@ -120,7 +121,8 @@ func (e emptyError) Error() string { return string(e) + " was not written, becau
 
 // start starts the report on total items, or on an unknown number if total is 0.
 func (r *report) start(success string, total int) (err error) {
-	if r.success = success; r.path != "" {
+	r.success = success
+	if r.path != "" {
 		if r.file, err = create(r.path, 0o644); err != nil {
 			return err
 		}
@@ -140,13 +142,18 @@ func (r *report) note(format string, args ...any) {
 // add is the report's batch.Sink.
 func (r *report) add(res batch.Result) error {
 	r.counts[res.Code]++
-	result, slug, message, index := r.success, "", res.Detail, ""
+	result := r.success
+	slug := ""
+	message := res.Detail
+	index := ""
 	if message == "" && res.Device != "" && res.Device != res.Serial {
 		message = "on the ledger as " + res.Device
 	}
 	if res.Code != reason.Accepted {
 		row := reason.Of(res.Code)
-		result, slug, message = row.Slug, row.Slug, row.Sentence
+		result = row.Slug
+		slug = row.Slug
+		message = row.Sentence
 		if res.Detail != "" {
 			message += " (" + res.Detail + ")"
 		}
@@ -164,7 +171,8 @@ func (r *report) add(res batch.Result) error {
 	}
 	if !res.Code.OK() {
 		result = "refused"
-		if r.refused++; r.rows == nil || r.refused <= maxShown {
+		r.refused++
+		if r.rows == nil || r.refused <= maxShown {
 			r.progress.Interrupt(func() {
 				cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message)
 			})
@@ -203,7 +211,8 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	}
 	s := &r.summary
 	s.Result, s.Items, s.Refused = r.success, r.progress.Done(), r.refused
-	s.Succeeded, s.AlreadyPublished = r.counts[reason.Accepted], r.counts[reason.AlreadyPublished]
+	s.Succeeded = r.counts[reason.Accepted]
+	s.AlreadyPublished = r.counts[reason.AlreadyPublished]
 	line := fmt.Sprintf("%s: %d %s", cli.Count(s.Items, "item"), s.Succeeded, r.success)
 	if s.AlreadyPublished > 0 {
 		line += fmt.Sprintf(", %d already published outside this batch", s.AlreadyPublished)
@@ -236,7 +245,8 @@ type Refusal struct{ Serial, Reason, Message string }
 // 0 on the last one.
 func ReadRefusals(report io.ReaderAt, offset int64, limit int) (refusals []Refusal, next int64, _ error) {
 	rows := csv.NewReader(io.NewSectionReader(report, offset, math.MaxInt64))
-	rows.FieldsPerRecord, rows.ReuseRecord = 6, true
+	rows.FieldsPerRecord = 6
+	rows.ReuseRecord = true
 	for {
 		start := rows.InputOffset()
 		row, err := rows.Read()

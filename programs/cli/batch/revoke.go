@@ -236,7 +236,8 @@ func (x *recalling) newRecall() (*batch.Recall, error) {
 
 // recallSerials recalls the selected boards, or plans that.
 func (x *recalling) recallSerials() error {
-	s, r := x.session, x.report
+	s := x.session
+	r := x.report
 	recall, err := x.newRecall()
 	if err != nil {
 		return err
@@ -269,7 +270,8 @@ func (x *recalling) recallSerials() error {
 
 // recallBatches revokes the batches in bulk or plans that, and then lists the devices that are not stopped.
 func (x *recalling) recallBatches() (err error) {
-	s, r := x.session, x.report
+	s := x.session
+	r := x.report
 	var planned []ledger.BatchID
 	for i, l := range x.lots {
 		id, err := batch.Resolve(s.Ctx, s.Client, x.owner, l.id)
@@ -290,9 +292,11 @@ func (x *recalling) recallBatches() (err error) {
 		}
 		planned = nil
 	}
-	first, last := uint64(math.MaxUint64), uint64(0)
+	first := uint64(math.MaxUint64)
+	last := uint64(0)
 	if len(accepted) > 0 {
-		first, last = slices.Min(accepted), slices.Max(accepted)
+		first = slices.Min(accepted)
+		last = slices.Max(accepted)
 	}
 	r.refusalsOnly = true
 	recall, err := x.listMissed(last, planned)
@@ -384,7 +388,8 @@ func (x *recalling) revokeInBulk(ids []ledger.BatchID) (accepted []uint64, _ err
 
 // reportBulk prints the ledger's decision on the revocation of a batch. It fails if the recall cannot go on.
 func (x *recalling) reportBulk(id ledger.BatchID, v ledger.Verdict) error {
-	s, r := x.session, x.report
+	s := x.session
+	r := x.report
 	hasFile := slices.ContainsFunc(x.lots, func(l lot) bool { return l.id == id && l.path != "" })
 	switch {
 	case v.Code == reason.AlreadyBulkRevoked:

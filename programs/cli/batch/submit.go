@@ -168,7 +168,8 @@ func (s *submitting) run(r *report, f *batch.File, name string) error {
 		short, err = submitter.Submit(r.cmd.Context(), f, s.receipts, r.add)
 	}
 	if err != nil {
-		if r.progress.Stop(); !s.dryRun && r.progress.Done() > 0 {
+		r.progress.Stop()
+		if !s.dryRun && r.progress.Done() > 0 {
 			fmt.Fprintf(r.out, "stopped after %d of %d items; run the same command again to continue\n",
 				r.progress.Done(), f.Len())
 		}
@@ -178,7 +179,8 @@ func (s *submitting) run(r *report, f *batch.File, name string) error {
 		r.summary.Shortfalls = append(r.summary.Shortfalls, q.String())
 		r.note("%s", q)
 	}
-	if r.summary.Batch = f.ID().String(); !s.dryRun {
+	r.summary.Batch = f.ID().String()
+	if !s.dryRun {
 		r.summary.File = s.receipts
 		r.note("receipts  %s", s.receipts)
 	}
@@ -218,7 +220,8 @@ func extract(cmd *cobra.Command, path, dir string, serials []string, emit func(*
 	defer f.Close()
 	found := map[string]bool{}
 	err = batch.FindReceipts(f, serials, func(serial string, r batch.Receipt) error {
-		if found[serial] = true; dir == "" {
+		found[serial] = true
+		if dir == "" {
 			_, err := cmd.OutOrStdout().Write(r.Proof)
 			return err
 		}

@@ -74,7 +74,8 @@ func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Sessi
 		return err
 	}
 	bodies, err := batch.Transfers(s.Ctx, f, cfg, r.add)
-	if r.progress.Stop(); err != nil || t.dryRun {
+	r.progress.Stop()
+	if err != nil || t.dryRun {
 		return err
 	}
 	if len(bodies) == 0 {
@@ -88,8 +89,10 @@ func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Sessi
 		return err
 	}
 	if cli.WantsJSON(r.cmd) {
-		r.summary.File, r.summary.To = t.Offer, t.to
-		r.summary.Expires, r.summary.Missing = terms.Expires.UTC(), hexIDs(without(terms.Signers, s.Keys))
+		r.summary.File = t.Offer
+		r.summary.To = t.to
+		r.summary.Expires = terms.Expires.UTC()
+		r.summary.Missing = hexIDs(without(terms.Signers, s.Keys))
 		return nil
 	}
 	return s.PrintOffer(terms)
@@ -170,7 +173,10 @@ func (a *accepting) run(r *report, path string) error {
 	}
 	about := Summary{To: to.Name, Expires: f.Expires.UTC(), Missing: hexIDs(without(f.Missing(), keys))}
 	if n := len(f.Operations); !a.show && len(about.Missing) > 0 {
-		about.File, about.Result, about.Items, about.Succeeded = path, "signed", n, n
+		about.File = path
+		about.Result = "signed"
+		about.Items = n
+		about.Succeeded = n
 		r.result = cli.Summarise(about, "%s now has your signature; pass it on", path)
 		return review.Sign(keys)
 	}
@@ -180,7 +186,8 @@ func (a *accepting) run(r *report, path string) error {
 
 // complete signs and submits the transfers, or with --show says what the ledger would refuse. It reports each device.
 func (a *accepting) complete(r *report, c *client.Client, review *signing.Review, keys []ledger.Signer) error {
-	f, success := review.File, "transferred"
+	f := review.File
+	success := "transferred"
 	if a.show {
 		success = "offered"
 	}

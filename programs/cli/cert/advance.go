@@ -54,7 +54,8 @@ func (x *changing) advanceBodies(ctx context.Context, owner ledger.OrgID, it cli
 	}
 	bodies := [][]byte{ledger.EncodeBody(ledger.OpAdvanceStatus, a)}
 	if x.change.Scope == ledger.ScopeKey || describe.Blocklists(&x.change) {
-		a.Scope, a.Target = ledger.ScopeKey, ledger.Sum(cert.SPKI)
+		a.Scope = ledger.ScopeKey
+		a.Target = ledger.Sum(cert.SPKI)
 		a.Listing = nil
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpAdvanceStatus, a))
 	}
@@ -113,8 +114,10 @@ func (x *changing) inAdvance(ctx context.Context, t *cli.Tally, owner ledger.Org
 
 // reportAdvance prints the result for one certificate, given the verdicts of its advanceBodies.
 func (x *changing) reportAdvance(t *cli.Tally, owner ledger.OrgID, it client.Item, verdicts []ledger.Verdict) error {
-	j, status := cli.ResultOf(it, x.c.Trust()), x.change.Action.Status()
-	word, done := fmt.Sprintf("%s in advance", status), ""
+	j := cli.ResultOf(it, x.c.Trust())
+	status := x.change.Action.Status()
+	word := fmt.Sprintf("%s in advance", status)
+	done := ""
 	for _, v := range verdicts {
 		repeated := v.Code == reason.AlreadySuspended || v.Code == reason.AlreadyRevoked && status == ledger.Revoked
 		if v.Code != reason.Accepted && !repeated {

@@ -62,7 +62,8 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	if action == ledger.Revoke {
 		more = revokeDeviceHelp
 		scope := cmd.Flags().Lookup("scope")
-		scope.Usage, scope.DefValue = scope.Usage+" (default: key for a device, and otherwise certificate)", ""
+		scope.Usage = scope.Usage + " (default: key for a device, and otherwise certificate)"
+		scope.DefValue = ""
 		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	}
 	if action != ledger.Resume {
@@ -71,7 +72,8 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	cmd.Long = cmd.Short + changeHelp + more
 	cmd.Example = "  quorate cert " + verb + " --signer admin-1.key --signer admin-2.key acme-cells/ACME-000001"
 	if action == ledger.Revoke {
-		cmd.Args, cmd.Long = cobra.ArbitraryArgs, cmd.Long+revokeKeyHelp
+		cmd.Args = cobra.ArbitraryArgs
+		cmd.Long = cmd.Long + revokeKeyHelp
 		cmd.Example += "\n  quorate cert revoke --node http://127.0.0.1:8440 --signer found.pem"
 	}
 	cmd.Args = cli.Args(cmd.Args)
@@ -87,14 +89,18 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 	if x.s, err = x.flags.Open(cmd); err != nil {
 		return err
 	}
-	x.out, x.c, x.keys = cmd.OutOrStdout(), x.s.Client, x.s.Keys
-	x.states, x.unfinished = x.c.KeyReader(), map[string]error{}
+	x.out = cmd.OutOrStdout()
+	x.c = x.s.Client
+	x.keys = x.s.Keys
+	x.states = x.c.KeyReader()
+	x.unfinished = map[string]error{}
 	defer cli.WarnOfSkipped(cmd.ErrOrStderr(), x.states)
 	if x.change, err = parseChange(x.change.Action, x.reason, x.scope); err != nil {
 		return err
 	}
 	// Revoking the key also covers a certificate that a node has left out of the device's history.
-	if x.deviceScope = x.change.Scope; x.change.Action == ledger.Revoke && !cmd.Flags().Changed("scope") {
+	x.deviceScope = x.change.Scope
+	if x.change.Action == ledger.Revoke && !cmd.Flags().Changed("scope") {
 		x.deviceScope = ledger.ScopeKey
 	}
 	if err := x.resolveDevices(cmd.Context(), names, cmd.ErrOrStderr()); err != nil {
@@ -117,7 +123,8 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 
 // revokeOwnKey runs "quorate cert revoke" without a certificate.
 func (x *changing) revokeOwnKey(cmd *cobra.Command) error {
-	r, f := &x.flags, cmd.Flags()
+	r := &x.flags
+	f := cmd.Flags()
 	if err := r.Check(); err != nil {
 		return err
 	}

@@ -65,7 +65,8 @@ func (x *changing) one(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	it, published := client.Item{Name: name, DER: der}, new(verify.Published)
+	it := client.Item{Name: name, DER: der}
+	published := new(verify.Published)
 	var parties []ledger.OrgID
 	if x.change.Scope != ledger.ScopeCustody {
 		f, err := findPublished(ctx, x.c, name, der)
@@ -307,7 +308,8 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 	var unpublished []client.Item
 	owner, inAdvance := x.advanceOwner(len(changes) < len(places))
 	for i, it := range items {
-		p, j := places[at[i]], cli.ResultOf(it, x.c.Trust())
+		p := places[at[i]]
+		j := cli.ResultOf(it, x.c.Trust())
 		if inAdvance && p.Unknown() {
 			unpublished = append(unpublished, it)
 		} else if p.Found == nil {

@@ -171,7 +171,8 @@ func (h *history) confirmAbsence(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	if h.lookup = results[0]; h.lookup.Found == nil {
+	h.lookup = results[0]
+	if h.lookup.Found == nil {
 		return nil
 	}
 	if h.certificate, err = c.CertificateHistory(ctx, h.der); err != nil || h.certificate.Published != nil {

@@ -48,7 +48,9 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 	if err != nil {
 		return err
 	}
-	out, reported, worst := cli.TextOut(cmd.OutOrStdout(), asJSON), false, cli.ExitNoNode
+	out := cli.TextOut(cmd.OutOrStdout(), asJSON)
+	reported := false
+	worst := cli.ExitNoNode
 	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
 		if asJSON && w.Err == nil {
 			result := keyResult{

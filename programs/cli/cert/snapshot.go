@@ -99,7 +99,9 @@ func existingSnapshot(p *verify.Trust, path string) (*verify.Snapshot, error) {
 
 // describeSnapshot describes a snapshot's totals. Its size is the number of log entries.
 func describeSnapshot(p *verify.Trust, s *verify.Snapshot) *cli.Summary {
-	good, suspended, revoked := s.Counts[ledger.Good], s.Counts[ledger.Suspended], s.Counts[ledger.Revoked]
+	good := s.Counts[ledger.Good]
+	suspended := s.Counts[ledger.Suspended]
+	revoked := s.Counts[ledger.Revoked]
 	return cli.Summarise(map[string]any{
 		"channel":   cli.ChannelOf(p.Policy().Origin),
 		"size":      s.Size,
@@ -146,7 +148,8 @@ certificates, it prints one object that describes the snapshot.`,
 				return withMemberSetHint(err)
 			}
 			all := describeSnapshot(p, s)
-			if err = cli.ShowSummary(out, all); asJSON && len(a) == 1 {
+			err = cli.ShowSummary(out, all)
+			if asJSON && len(a) == 1 {
 				err = json.NewEncoder(cmd.OutOrStdout()).Encode(all)
 			}
 			if err != nil || len(a) == 1 {

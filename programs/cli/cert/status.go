@@ -177,7 +177,8 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 	if err != nil {
 		return err
 	}
-	p, j := places[0], cli.ResultOf(client.Item{Name: name, DER: der}, q.c.Trust())
+	p := places[0]
+	j := cli.ResultOf(client.Item{Name: name, DER: der}, q.c.Trust())
 	if p.Found == nil {
 		if p.Err != nil && !p.Unknown() {
 			return p.Err
@@ -224,13 +225,15 @@ func (q *statusQuery) foreign(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	last, j := history.Certificates[len(history.Certificates)-1], cli.ResultOf(client.Item{Name: name}, q.c.Trust())
+	last := history.Certificates[len(history.Certificates)-1]
+	j := cli.ResultOf(client.Item{Name: name}, q.c.Trust())
 	e, err := ledger.ParseEntry(history.History.Certificates[len(history.Certificates)-1].Publication.Entry)
 	if err != nil {
 		return err
 	}
 	p := &verify.Published{LogIndex: last.LogIndex, Size: last.Size, Effects: e.Op.Effects}
-	j.Published, j.Status = cli.ShowPublished(p), cli.ShowStatus(p, last)
+	j.Published = cli.ShowPublished(p)
+	j.Status = cli.ShowStatus(p, last)
 	j.Published.OwnerName = history.Names[history.Owner]
 	j.Published.Print(cli.TextOut(q.out, q.json))
 	j.Status.Print(cli.TextOut(q.out, q.json))
@@ -310,7 +313,8 @@ func (q *statusQuery) batch(ctx context.Context, t *cli.Tally, items []client.It
 	ders, at := cli.Distinct(items)
 	places, err := q.lookup(ctx, ders)
 	if errors.Is(err, ledger.ErrBusy) { // A busy node says nothing about the certificates.
-		places, err = slices.Repeat([]client.LookupResult{{Err: err, Needed: 1}}, len(ders)), nil
+		places = slices.Repeat([]client.LookupResult{{Err: err, Needed: 1}}, len(ders))
+		err = nil
 	}
 	if err != nil {
 		return err
@@ -319,7 +323,8 @@ func (q *statusQuery) batch(ctx context.Context, t *cli.Tally, items []client.It
 	newest := uint64(0) // the largest tree size that is known to exist
 	for _, p := range places {
 		if p.Found != nil {
-			indexes, newest = append(indexes, p.Found.LogIndex), max(newest, p.Found.Size)
+			indexes = append(indexes, p.Found.LogIndex)
+			newest = max(newest, p.Found.Size)
 		}
 	}
 	statuses := map[uint64]*client.VerifiedStatus{}

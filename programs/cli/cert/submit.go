@@ -295,8 +295,10 @@ func (s *submission) outcomes(ctx context.Context, out []client.Outcome) error {
 	var indexes []uint64
 	var newest uint64
 	for _, o := range out {
-		if newest = max(newest, o.Tx); o.Code == reason.AlreadyPublished && o.Err == nil {
-			indexes, newest = append(indexes, o.Found.LogIndex), max(newest, o.Found.Size-1)
+		newest = max(newest, o.Tx)
+		if o.Code == reason.AlreadyPublished && o.Err == nil {
+			indexes = append(indexes, o.Found.LogIndex)
+			newest = max(newest, o.Found.Size-1)
 		}
 	}
 	var statuses map[uint64]*client.VerifiedStatus
@@ -357,7 +359,8 @@ func (s *submission) outcome(
 ) error {
 	j := cli.ResultOf(o.Item, s.p.Client.Trust())
 	j.SetResult(o.Code, s.why.Detail(ctx, o.DER, o.Code))
-	if j.DryRun = s.dryRun; !o.Code.OK() {
+	j.DryRun = s.dryRun
+	if !o.Code.OK() {
 		s.refused = true
 		return s.emit(cli.Summarise(j, "refused  %s  %s (%d): %s",
 			j.Name, o.Code, o.Code, s.why.Message(ctx, o.DER, o.Code)))
@@ -378,7 +381,8 @@ func (s *submission) outcome(
 		j.Receipt = s.receipts(o.Item)
 		err := durable.WriteFileUnsynced(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt), 0o644)
 		if err != nil {
-			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, but its receipt cannot be written: %w",
+			j.Receipt = ""
+			unwritten = input.Usage(fmt.Errorf("%s is published, but its receipt cannot be written: %w",
 				o.Name, err))
 		}
 	}

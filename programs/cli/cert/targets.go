@@ -112,10 +112,12 @@ func (x *changing) changeForeign(ctx context.Context, names []string) error {
 	for _, history := range x.foreign {
 		c := client.StatusChange{StatusChange: x.change, Of: history.Certificates[len(history.Certificates)-1].LogIndex}
 		c.Target, _ = ledger.ParseHash(history.Keys[0]) // The client has computed it.
-		if c.Scope = x.deviceScope; c.Scope == ledger.ScopeCertificate {
+		c.Scope = x.deviceScope
+		if c.Scope == ledger.ScopeCertificate {
 			c.LogIndex = &c.Of
 		}
-		changes, bodies = append(changes, c), append(bodies, ledger.EncodeBody(ledger.OpStatus, c.StatusChange))
+		changes = append(changes, c)
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, c.StatusChange))
 	}
 	if x.s.Offering() {
 		operator, err := input.OrgID(x.foreign[0].Owner)

@@ -32,7 +32,8 @@ quorate org key revoke. To rotate a key, add the new one first.`,
 		Example: "  quorate channel readers --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
-		get, rows := record.GetterOf(cmd.Context(), c), []object{}
+		get := record.GetterOf(cmd.Context(), c)
+		rows := []object{}
 		for rec, err := range c.Records(cmd.Context(), record.KindRegistry, nil, nil) {
 			id, bad := ledger.ParseHash(fmt.Sprintf("%x", rec.Key))
 			if err := cmp.Or(err, bad); err != nil {
@@ -125,7 +126,8 @@ channel for 12 hours, the device lapses until one does. --withdraw takes back th
 			var from *client.Client
 			verb := "imported"
 			if remove {
-				verb, err = "removed", cli.Confirm(cmd, "These devices will lose your organisation's import: %s",
+				verb = "removed"
+				err = cli.Confirm(cmd, "These devices will lose your organisation's import: %s",
 					strings.Join(files, ", "))
 			} else if from, err = client.New(main); err != nil {
 				err = input.Usage(fmt.Errorf("--main-node: %w", err))
@@ -160,7 +162,8 @@ or if the channel has no recent status for it.`,
 		Example: "  quorate channel devices --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
-		get, rows := record.GetterOf(cmd.Context(), c), []object{}
+		get := record.GetterOf(cmd.Context(), c)
+		rows := []object{}
 		for rec, err := range c.Records(cmd.Context(), record.KindImported, nil, nil) {
 			var d record.ImportedDevice
 			if err := cmp.Or(err, ledger.Decode(rec.Value, &d)); err != nil {
@@ -173,7 +176,8 @@ or if the channel has no recent status for it.`,
 				if err := cmp.Or(err, noOrg); err != nil {
 					return nil, err
 				}
-				key, text := fmt.Sprintf("%x", rec.Key), status.String()
+				key := fmt.Sprintf("%x", rec.Key)
+				text := status.String()
 				if status == ledger.NoStatus {
 					text = "lapsed"
 				}

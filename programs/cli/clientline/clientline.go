@@ -42,10 +42,13 @@ func For(c *enroll.Credential) Enrolment {
 		e.Secret = cmp.Or(c.Secret, "SECRET")
 	}
 	allowed := slices.DeleteFunc(slices.Clone(c.Policy), func(r enroll.Rule) bool { return r.Action != enroll.Allow })
-	if e.Name = allowed.ExampleName(); e.Name != "" || c.Policy.ExampleName() == "" {
+	e.Name = allowed.ExampleName()
+	if e.Name != "" || c.Policy.ExampleName() == "" {
 		return e
 	}
-	switch e.Name, e.Challenge = c.Policy.ExampleName(), "dns-01"; {
+	e.Name = c.Policy.ExampleName()
+	e.Challenge = "dns-01"
+	switch {
 	case len(c.Challenges) == 0 || slices.Contains(c.Challenges, "http-01"):
 		e.Challenge = "http-01"
 	case slices.Contains(c.Challenges, "tls-alpn-01"):
@@ -87,7 +90,8 @@ func (e Enrolment) Lego() string {
 // Certbot returns the command of the ACME client certbot, which then keeps its files in the current directory. Of the
 // challenges, it passes only http-01.
 func (e Enrolment) Certbot() string {
-	binding, solver := "", " --standalone"
+	binding := ""
+	solver := " --standalone"
 	if e.Secret != "" {
 		binding = format(" --eab-kid %s --eab-hmac-key %s", e.ID, e.Secret)
 	}

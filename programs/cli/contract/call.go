@@ -236,7 +236,8 @@ func (s *session) readCalls(path string) (calls []*ledger.Call, lines []int, _ e
 		in = file
 	}
 	commands := map[[2]string]*contract.Function{}
-	scanner, line := bufio.NewScanner(in), 1
+	scanner := bufio.NewScanner(in)
+	line := 1
 	for scanner.Buffer(nil, maxLine); scanner.Scan(); line++ {
 		if len(bytes.TrimSpace(scanner.Bytes())) == 0 {
 			continue
@@ -245,7 +246,8 @@ func (s *session) readCalls(path string) (calls []*ledger.Call, lines []int, _ e
 		if err != nil {
 			return nil, nil, fmt.Errorf("nothing was submitted: line %d: %w", line, err)
 		}
-		calls, lines = append(calls, call), append(lines, line)
+		calls = append(calls, call)
+		lines = append(lines, line)
 	}
 	if err := scanner.Err(); err != nil {
 		return nil, nil, input.Usage(fmt.Errorf("nothing was submitted: line %d: %w", line, err))

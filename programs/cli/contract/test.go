@@ -65,9 +65,11 @@ func printTestResults(w io.Writer, results []starlark.TestResult) {
 	var work uint64
 	failed := 0
 	for _, r := range results {
-		verdict, lines := "ok  ", r.Output
+		verdict := "ok  "
+		lines := r.Output
 		if r.Failure != "" {
-			verdict, lines = "FAIL", slices.Concat(lines, strings.Split(r.Failure, "\n"))
+			verdict = "FAIL"
+			lines = slices.Concat(lines, strings.Split(r.Failure, "\n"))
 			failed++
 		}
 		cli.PrintLine(w, "%s %s", verdict, r.Name)

@@ -56,7 +56,8 @@ func (d *demo) publish(from, to int) (string, error) {
 	var serials []string
 	s := &batch.Submitter{Client: d.client, Uploader: uploader, Now: time.Now}
 	_, err = s.Submit(d.ctx, lot, receipts.Name(), func(r batch.Result) error {
-		if serials = append(serials, r.Serial); r.Code != reason.Accepted {
+		serials = append(serials, r.Serial)
+		if r.Code != reason.Accepted {
 			return fmt.Errorf("%s: %s", r.Serial, r.Code)
 		}
 		return nil

@@ -68,7 +68,9 @@ every directory. The demo needs nothing but this binary.`,
 			return input.Usage(fmt.Errorf("%s already exists; the demo needs a new or empty directory", keep))
 		}
 		return runDemo(cmd, members, func(d *demo) error {
-			d.dir, d.count, d.victim = cmp.Or(keep, d.dir), devices, devices/4
+			d.dir = cmp.Or(keep, d.dir)
+			d.count = devices
+			d.victim = devices / 4
 			return d.run(emit)
 		})
 	}, func(io.Writer, stepResult) error { return nil }) // The progress shows each result.
@@ -177,7 +179,8 @@ func (d *demo) run(emit func(stepResult) error) error {
 		step{"stop all members, start them again", d.restart},
 		step{"prove the status of a good and a revoked certificate", d.prove},
 		step{"stop; check every data directory against the log", d.fsck})
-	table, sum := cli.NewTable("STEP", "RESULT", "TIME"), time.Duration(0)
+	table := cli.NewTable("STEP", "RESULT", "TIME")
+	sum := time.Duration(0)
 	err := d.perform(steps, func(r stepResult) error {
 		sum += r.took
 		table.Add(r.Step, r.Result, r.took.Round(time.Millisecond))
@@ -255,7 +258,8 @@ func (d *demo) manufacture() (string, error) {
 }
 
 func (d *demo) check() (string, error) {
-	bytes, trust := 0, tlog.CachingVerifier(d.client.Trust().Policy())
+	bytes := 0
+	trust := tlog.CachingVerifier(d.client.Trust().Policy())
 	for i, f := range d.found {
 		if _, err := verify.Receipt(trust, f.Receipt, d.items[i].DER); err != nil {
 			return "", err
@@ -469,7 +473,8 @@ func (d *demo) fsck() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if size = max(size, sum.Size); fsck.Differs(findings) {
+		size = max(size, sum.Size)
+		if fsck.Differs(findings) {
 			return "", fmt.Errorf("%s: %v", name, findings)
 		}
 	}

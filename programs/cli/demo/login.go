@@ -107,7 +107,8 @@ func openShop(ctx context.Context, services []*operators.Operator) (*runningShop
 		if err != nil {
 			return nil, fmt.Errorf("enrolling %s: %w", p.name, err)
 		}
-		apis, s.customers = append(apis, api), append(s.customers, c)
+		apis = append(apis, api)
+		s.customers = append(s.customers, c)
 	}
 	var app http.Handler // It needs the listener's address, and is set before the daemon starts.
 	d, err := daemon.New(daemon.Settings{}, daemon.Options{})
@@ -119,7 +120,8 @@ func openShop(ctx context.Context, services []*operators.Operator) (*runningShop
 	if err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
-	s.Daemon, s.url = d, "http://"+addr.String()
+	s.Daemon = d
+	s.url = "http://" + addr.String()
 	cfg := shop.Config{Customers: s.customers}
 	err = apis[0].Call(ctx, http.MethodPost, signin.AppsPath, oidc.Registration{
 		Name:         "Demo shop",

@@ -113,7 +113,8 @@ func (d *slicingDemo) startGates() (_ string, err error) {
 	if err != nil {
 		return "", errors.Join(err, home.Stop())
 	}
-	d.stops, d.url = append(d.stops, visited.Stop, home.Stop), "http://"+visited.Outbound+roaming.SessionsPath
+	d.stops = append(d.stops, visited.Stop, home.Stop)
+	d.url = "http://" + visited.Outbound + roaming.SessionsPath
 	return fmt.Sprintf("PLMNs %s and %s", d.visited.PLMN, d.home.PLMN), nil
 }
 

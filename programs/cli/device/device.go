@@ -137,7 +137,8 @@ func (n *deviceNew) write(cmd *cobra.Command, key crypto.Signer, der []byte) (*c
 	if err := os.MkdirAll(n.out, 0o755); err != nil {
 		return nil, err
 	}
-	keyFile, certFile := filepath.Join(n.out, "key.pem"), filepath.Join(n.out, "cert.pem")
+	keyFile := filepath.Join(n.out, "key.pem")
+	certFile := filepath.Join(n.out, "cert.pem")
 	if n.key != "" && !keystore.IsExternal(n.key) {
 		if err := ca.WriteCertificate(certFile, der); err != nil {
 			return nil, err
@@ -178,7 +179,8 @@ func (n *deviceNew) config(cmd *cobra.Command, p *profile.Profile) (*ca.SelfIssu
 	label := n.serial // the first label of the default DNS name
 	if p.Instance {
 		need = []string{"country", "home-domain", "nf-type"}
-		if cfg.Organisation = n.home; cfg.Instance == "" {
+		cfg.Organisation = n.home
+		if cfg.Instance == "" {
 			cfg.Instance = newInstance().String()
 		}
 		label = cfg.Instance

@@ -38,7 +38,8 @@ func export(
 			if progress, ok := notes.(cli.ProgressWriter); ok {
 				progress.Progress(result.Exported, int(max(page.Total, 0)))
 			}
-			if rows.Flush(); page.Next == 0 || rows.Error() != nil {
+			rows.Flush()
+			if page.Next == 0 || rows.Error() != nil {
 				noteLag(notes, page)
 				return rows.Error()
 			}

@@ -160,7 +160,8 @@ func (v *lifecycle) accepted(ctx context.Context, r *stepResult, d *device, inde
 	s := cli.Summarise(r, "%s  log index %d  %s", r.Step, index, r.Name)
 	history, err := d.historyAfter(ctx, v.c, index)
 	if err == nil {
-		r.Holder, r.Retired = history.Names[history.Holder], history.Retired
+		r.Holder = history.Names[history.Holder]
+		r.Retired = history.Retired
 		s.Add("now  %s  %s", d.name, cli.DescribeCustody(history))
 	}
 	if err == nil && d.next != nil {
@@ -257,7 +258,8 @@ func (v *lifecycle) each(
 			return input.Usage(fmt.Errorf("%s: this device is listed twice", path))
 		}
 		s, who := step(d, doc)
-		steps, devices = append(steps, s), append(devices, d)
+		steps = append(steps, s)
+		devices = append(devices, d)
 		for _, id := range who {
 			if !slices.Contains(parties, id) {
 				parties = append(parties, id)

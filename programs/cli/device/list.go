@@ -156,7 +156,8 @@ func printInventory(out, notes io.Writer, page *console.Inventory, byBatch bool)
 	}
 	shown := fmt.Sprintf("%d of %d matching devices", len(page.Devices), page.Total)
 	if byBatch {
-		table, shown = cli.NewTable("BATCH", "VENDOR", "CERTIFICATES", "REVOKED", "HOLDERS", "PUBLISHED"), "batches"
+		table = cli.NewTable("BATCH", "VENDOR", "CERTIFICATES", "REVOKED", "HOLDERS", "PUBLISHED")
+		shown = "batches"
 		for _, b := range page.Batches {
 			table.Add(b.Batch, b.Vendor, b.Certificates, b.Revoked,
 				strings.Join(slices.Sorted(maps.Keys(b.Holders)), ","), b.Published.Format(time.DateOnly))

@@ -138,7 +138,8 @@ func replacedSettings(
 	replace(&old.SM2, now.SM2)
 	replace(&old.LegacyRSA, now.LegacyRSA)
 	replace(&old.State, now.State)
-	if old.Admins = nil; len(next.Admins) > 0 {
+	old.Admins = nil
+	if len(next.Admins) > 0 {
 		old.AdminM = now.AdminM
 		for _, spki := range now.AdminKeys {
 			old.Admins = append(old.Admins, ledger.Admin{SPKI: spki})

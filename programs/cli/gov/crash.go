@@ -153,7 +153,8 @@ members end both with a "release" operation. The list is reported by the node, a
 
 // quarantined returns the quarantines that apply, oldest first.
 func (s *session) quarantined([]string) ([]shownQuarantine, error) {
-	ctx, rows := s.cmd.Context(), []shownQuarantine{}
+	ctx := s.cmd.Context()
+	rows := []shownQuarantine{}
 	names := newNamer(ctx, s.client)
 	for rec, err := range s.client.Records(ctx, record.KindQuarantine, nil, nil) {
 		if err != nil {
@@ -166,13 +167,15 @@ func (s *session) quarantined([]string) ([]shownQuarantine, error) {
 		if q.Released != 0 {
 			continue
 		}
-		row, org := shownQuarantine{LogIndex: q.LogIndex}, fmt.Sprintf("%x", rec.Key)
+		row := shownQuarantine{LogIndex: q.LogIndex}
+		org := fmt.Sprintf("%x", rec.Key)
 		if len(rec.Key) == len(ledger.Hash{}) {
 			key, err := s.client.Registry().Key(ctx, ledger.Hash(rec.Key))
 			if err != nil {
 				return nil, err
 			}
-			row.Key, org = org, key.Owner.String()
+			row.Key = org
+			org = key.Owner.String()
 		}
 		row.Organisation = names.name(org)
 		rows = append(rows, row)

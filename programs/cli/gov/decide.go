@@ -31,7 +31,9 @@ type Decision struct {
 // are the names from which the keys were read. There must be at least one key.
 func NewDecision(cmd *cobra.Command, c *client.Client, keys []ledger.Signer, files []string) (*Decision, error) {
 	s := newSession(cmd, c)
-	s.key, s.keyFile, s.coApprovers = keys[0], files[0], keys[1:]
+	s.key = keys[0]
+	s.keyFile = files[0]
+	s.coApprovers = keys[1:]
 	member, err := s.loadProposer()
 	return &Decision{Member: member, s: s}, err
 }
@@ -116,7 +118,8 @@ func (s *session) review(x *draft, question string, args ...any) error {
 	if err = s.checkVersionSupported(x.operations); err == nil {
 		err = s.checkConsequences(&end.Notes, x.operations)
 	}
-	if end.Print(s.out); err != nil {
+	end.Print(s.out)
+	if err != nil {
 		return err
 	}
 	return cli.Confirm(s.cmd, question, args...)

@@ -21,7 +21,8 @@ import (
 // they would change the current state, as a node reports it. Lines start with "-" for what is removed, "+" for what
 // is added, "~" for what is changed and "!" for a warning.
 func (s *session) showChanges(w io.Writer, operations []wire.Operation) (*signing.Ending, error) {
-	ctx, end := s.cmd.Context(), new(signing.Ending)
+	ctx := s.cmd.Context()
+	end := new(signing.Ending)
 	holdings, names := &offer.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
 		args := o.Args()
@@ -144,7 +145,8 @@ func refuseAllFlag(cmd *cobra.Command) {
 // line key to publish a certificate whose only name is a serial in the overlap.
 func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) error {
 	if !slices.ContainsFunc(operations, func(o wire.Operation) bool {
-		granted, changed := wire.ArgsOf[ledger.Namespace](o), wire.ArgsOf[ledger.NamespaceChange](o)
+		granted := wire.ArgsOf[ledger.Namespace](o)
+		changed := wire.ArgsOf[ledger.NamespaceChange](o)
 		return granted != nil && granted.Type == ledger.NamespaceSerial || changed != nil && changed.Owner != nil
 	}) {
 		return nil
@@ -169,13 +171,15 @@ func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) 
 			if !a.Comes || a.Owner == b.Owner || b.Comes && j < i {
 				continue // An overlap of two new prefixes is reported once.
 			}
-			how, common := "are the same as those", a.Prefix
+			how := "are the same as those"
+			common := a.Prefix
 			switch {
 			case a.Prefix == b.Prefix:
 			case strings.HasPrefix(a.Prefix, b.Prefix):
 				how = "are within those"
 			case strings.HasPrefix(b.Prefix, a.Prefix):
-				how, common = "include those", b.Prefix
+				how = "include those"
+				common = b.Prefix
 			default:
 				continue
 			}

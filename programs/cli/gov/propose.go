@@ -150,7 +150,8 @@ func (p *proposalFlags) draft(
 
 // propose submits a proposal, and votes for it if approve is set.
 func (s *session) propose(x *draft, approve bool) (*cli.Summary, error) {
-	body, operations := x.body(), x.operations
+	body := x.body()
+	operations := x.operations
 	var warnings bytes.Buffer
 	if err := s.checkConsequences(&warnings, operations); err != nil {
 		warnings.WriteTo(s.out)
@@ -198,7 +199,8 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 	if err = s.checkConsequences(&end.Notes, operations); err == nil {
 		s.printReadiness(&end.Notes, operations)
 	}
-	if end.Print(s.out); err != nil {
+	end.Print(s.out)
+	if err != nil {
 		return nil, err
 	}
 	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)

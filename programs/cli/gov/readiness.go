@@ -39,7 +39,9 @@ func (s *session) ready(version uint64) *readiness {
 			}
 			return h.Builds, nil
 		}) {
-		if r.builds, r.err = a.Value, a.Err; r.err == nil {
+		r.builds = a.Value
+		r.err = a.Err
+		if r.err == nil {
 			break
 		}
 	}

@@ -87,7 +87,8 @@ applies and that no later rule has replaced it.`,
 		if err != nil {
 			return nil, err
 		}
-		shown, names := []shownRule{}, newNamer(cmd.Context(), c)
+		shown := []shownRule{}
+		names := newNamer(cmd.Context(), c)
 		for _, h := range history {
 			if now, ok := replay.Newest(history, h.Scope); !all && (!ok || now.From != h.From) {
 				continue

@@ -207,7 +207,8 @@ func (n *namer) name(id string) string {
 	}
 	name, err := n.lookUp(id)
 	if err != nil {
-		n.err, name = errors.Join(n.err, err), id
+		n.err = errors.Join(n.err, err)
+		name = id
 	}
 	n.known[id] = name
 	return name

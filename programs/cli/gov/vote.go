@@ -48,7 +48,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if err != nil {
 		return nil, err
 	}
-	proposal, approves := p.Proposal.Proposal, choice == ledger.Approve
+	proposal := p.Proposal.Proposal
+	approves := choice == ledger.Approve
 	if digest != "" && digest != proposal.Digest {
 		return nil, reason.New(reason.ProposalDiffers, "proposal %d has the digest %s, not %s",
 			index, proposal.Digest, digest)
@@ -74,7 +75,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	} else if approves && p.Status.State == ledger.ProposalExpired.String() {
 		s.printConsequences(&end.Notes, proposal.Operations) // The expiry has no proof, so the vote may count.
 	}
-	if end.Print(s.out); err != nil {
+	end.Print(s.out)
+	if err != nil {
 		return nil, err
 	}
 	if counts {
@@ -128,10 +130,11 @@ func lateVoteMessage(index uint64, state string, choice ledger.Choice) string {
 	var outcome, next string
 	switch state {
 	case ledger.ProposalInForce.String():
-		outcome, next = "is already approved and in effect", "To undo it, make a new proposal."
+		outcome = "is already approved and in effect"
+		next = "To undo it, make a new proposal."
 	case ledger.ProposalWaiting.String():
-		outcome, next = "is already approved and takes effect after its activation delay",
-			"To stop it, propose its withdrawal."
+		outcome = "is already approved and takes effect after its activation delay"
+		next = "To stop it, propose its withdrawal."
 	case ledger.ProposalRejected.String():
 		return fmt.Sprintf("Proposal %d was rejected. To vote again, make a new proposal.", index)
 	case ledger.ProposalWithdrawn.String():

@@ -46,7 +46,8 @@ func describeCheck(name string, findings []fsck.Finding, s fsck.Summary, took ti
 		"root": fmt.Sprintf("%x", s.Root), "certificates": s.Certificates, "records": s.Records}
 	shown := cli.Summarise(result, "%s: height %d, %d log entries, %d certificates, %d records compared",
 		name, s.Height, s.Size, s.Certificates, s.Records)
-	listed, differences := []map[string]any{}, 0
+	listed := []map[string]any{}
+	differences := 0
 	for _, f := range findings {
 		listed = append(listed, map[string]any{"path": f.Path, "problem": f.What, "harmless": f.Note})
 		shown.Add("%s", f)
@@ -54,7 +55,8 @@ func describeCheck(name string, findings []fsck.Finding, s fsck.Summary, took ti
 			differences++
 		}
 	}
-	if result["findings"] = listed; differences == 0 {
+	result["findings"] = listed
+	if differences == 0 {
 		return shown.Add("nothing differs (%.1f s)", took.Seconds())
 	}
 	shown.Add("%d differ (%.1f s)", differences, took.Seconds())

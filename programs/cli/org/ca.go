@@ -190,7 +190,8 @@ func (f *caForm) identifier(
 }
 
 func (f *caForm) summary(file string, cert *profile.Authority, owner ledger.OrgID, index uint64) *cli.Summary {
-	key, expires := fmt.Sprintf("%x", cert.Key.ID()), time.Unix(cert.NotAfter, 0).UTC().Format(time.RFC3339)
+	key := fmt.Sprintf("%x", cert.Key.ID())
+	expires := time.Unix(cert.NotAfter, 0).UTC().Format(time.RFC3339)
 	s := cli.Summarise(map[string]any{"log_index": index, "owner": owner.String(), "key": key, "expires": expires,
 		"certificate": fmt.Sprintf("%x", ledger.Sum(cert.Raw)), "namespace_names": append([]string{}, f.namespaces...)},
 		"registered   %s at log index %d", file, index)

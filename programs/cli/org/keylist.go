@@ -138,7 +138,8 @@ func (l *selection) readCalls(k *client.LineKey, x *listedKey) ([]string, error)
 	x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
 	var calls []string
 	for _, r := range rights {
-		x.Calls, calls = append(x.Calls, callRight(r)), append(calls, r.String())
+		x.Calls = append(x.Calls, callRight(r))
+		calls = append(calls, r.String())
 	}
 	return calls, nil
 }

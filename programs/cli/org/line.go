@@ -16,7 +16,8 @@ import (
 
 // grantLine adds the rights, profiles, namespaces and ranges of a line key to its registration.
 func (f *keyForm) grantLine(s *signing.Session, l *ledger.LineKey, warnings io.Writer) (err error) {
-	if l.Rights = ledger.RightPublish; !f.publishOnly {
+	l.Rights = ledger.RightPublish
+	if !f.publishOnly {
 		l.Rights |= ledger.RightSuspend
 	}
 	if l.Profiles, err = input.ProfileIDs(f.profiles); err != nil {
@@ -28,7 +29,8 @@ func (f *keyForm) grantLine(s *signing.Session, l *ledger.LineKey, warnings io.W
 		if err != nil {
 			return err
 		}
-		l.Namespaces, types = append(l.Namespaces, n.ID), append(types, n.Type)
+		l.Namespaces = append(l.Namespaces, n.ID)
+		types = append(types, n.Type)
 	}
 	for _, text := range f.ranges {
 		r, err := parseRange(text)

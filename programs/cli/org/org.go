@@ -95,7 +95,8 @@ func listOrganisations(l *selection) (rows []row, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		x.Allowance, x.AllowanceUsed = o.Allowance(), used
+		x.Allowance = o.Allowance()
+		x.AllowanceUsed = used
 		allowance := fmt.Sprintf("%d/%d MiB", used>>20, x.Allowance>>20)
 		for _, spki := range o.AdminKeys {
 			x.Admins = append(x.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))

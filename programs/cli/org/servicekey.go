@@ -53,7 +53,8 @@ func setServiceRights(key *ledger.LineKey, rights, calls []string, roles uint64)
 		if err != nil {
 			return fmt.Errorf("--call: %w", err)
 		}
-		key.Rights, key.Calls = key.Rights|ledger.RightCall, append(key.Calls, right)
+		key.Rights = key.Rights | ledger.RightCall
+		key.Calls = append(key.Calls, right)
 	}
 	return key.CheckCalls()
 }

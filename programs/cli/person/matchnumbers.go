@@ -86,7 +86,8 @@ without warnings. It is 3 if an operator did not answer.`,
 			if len(args) != 1 || *file != "" {
 				return nil, input.Usage(errors.New("--name and --id-number describe one number; use --file for several"))
 			}
-			queries[0].Name, queries[0].IDNumber = *name, *idNumber
+			queries[0].Name = *name
+			queries[0].IDNumber = *idNumber
 		}
 		report, err := matching.CheckAll(ctx, api, queries, *sources)
 		if err == nil && len(report.Failures) > 0 {
@@ -191,7 +192,8 @@ func newMatchList() *cobra.Command {
 		all := []match.Block{}
 		for after := ""; ; after = all[len(all)-1].Phone {
 			page, err := matching.Call[[]match.Block](ctx, api, "list", matching.Change{After: after})
-			if all = append(all, page...); err != nil || len(page) < match.MaxChanges {
+			all = append(all, page...)
+			if err != nil || len(page) < match.MaxChanges {
 				return all, err
 			}
 		}

@@ -47,7 +47,8 @@ cancels it.`,
 	cmd.Flags().StringVar(&arrival.From, "from", "", "the short name of the person's current operator")
 	cmd.Flags().BoolVar(&arrival.Revoke, "withdraw", false, "withdraw the number's link instead of creating one")
 	return admincmd.Call(cmd, signin.PortingLinkPath, &arrival, func(args []string) error {
-		if arrival.Phone = args[0]; arrival.Revoke {
+		arrival.Phone = args[0]
+		if arrival.Revoke {
 			return nil
 		}
 		return cli.Given(cmd, "from")

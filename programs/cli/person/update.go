@@ -97,7 +97,8 @@ func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args
 				return r, err
 			}
 			warnOfDuplicates(cmd, "", results[0])
-			if r.EnrolResult = results[0]; r.Err() != nil || !cli.ListGiven(cmd.Flags(), "group") {
+			r.EnrolResult = results[0]
+			if r.Err() != nil || !cli.ListGiven(cmd.Flags(), "group") {
 				return r, r.Err()
 			}
 			view, err := admin.Post[persons.View](ctx, api, persons.Path+"show", persons.Request{Person: r.DID})
@@ -113,7 +114,8 @@ type changedPerson struct {
 }
 
 func showChangedPerson(w io.Writer, r changedPerson) error {
-	if cli.PrintLine(w, "%s", strings.TrimSpace(outcome(r.EnrolResult, true)+" "+r.DID)); r.Groups != nil {
+	cli.PrintLine(w, "%s", strings.TrimSpace(outcome(r.EnrolResult, true)+" "+r.DID))
+	if r.Groups != nil {
 		cli.PrintLine(w, "groups: %s", cmp.Or(strings.Join(r.Groups, " "), "none"))
 	}
 	return nil

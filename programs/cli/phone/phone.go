@@ -72,7 +72,8 @@ func (f *approveFlags) run(cmd *cobra.Command) (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, out := cmd.Context(), cli.Notes(cmd)
+	ctx := cmd.Context()
+	out := cli.Notes(cmd)
 	client, err := homeOf(ctx, f.issuer, key)
 	if err != nil {
 		return nil, err

@@ -117,8 +117,9 @@ func writePolicy(
 		return nil, err
 	}
 	shown := showPolicy(next)
-	shown.Removed, shown.Added, shown.logs = witnessesOnlyIn(old, next), witnessesOnlyIn(next, old),
-		[2]uint64{before, log}
+	shown.Removed = witnessesOnlyIn(old, next)
+	shown.Added = witnessesOnlyIn(next, old)
+	shown.logs = [2]uint64{before, log}
 	return shown, nil
 }
 
@@ -179,7 +180,8 @@ func printPolicy(w io.Writer, p *shownPolicy) error {
 	for _, m := range p.Added {
 		fmt.Fprintf(w, "+ %s %.200s\n", m.Name, m.Key)
 	}
-	set, expires := "not named, so this policy cannot be updated", "never"
+	set := "not named, so this policy cannot be updated"
+	expires := "never"
 	if p.MemberSet != nil {
 		set = fmt.Sprint(*p.MemberSet)
 	}

@@ -36,12 +36,14 @@ type Bar struct {
 
 // New starts to show progress. A total of 0 means that the number of items is not known.
 func New(w io.Writer, total int) *Bar {
-	p, interval := &Bar{w: w, total: total, begun: time.Now()}, lineInterval
+	p := &Bar{w: w, total: total, begun: time.Now()}
+	interval := lineInterval
 	if page, ok := w.(cli.ProgressWriter); ok {
 		interval = barInterval
 		page.Progress(0, total)
 	} else if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		if interval = barInterval; total == 0 {
+		interval = barInterval
+		if total == 0 {
 			total = -1 // a spinner
 		}
 		p.bar = progressbar.NewOptions(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(),

@@ -56,7 +56,8 @@ func newContract(s scenarios.Scenario) *cobra.Command {
 	}
 	words := "contract"
 	if len(names) > 1 {
-		cmd.Use, words = "contract NAME", "contract "+names[0]
+		cmd.Use = "contract NAME"
+		words = "contract " + names[0]
 	}
 	cmd.Example = fmt.Sprintf("  quorate-scenarios %s %s > %s.star", s.Name, words, names[0])
 	return cmd

@@ -59,7 +59,8 @@ func serveDemo(cmd *cobra.Command) error {
 	fmt.Fprintln(cmd.OutOrStdout(), "Generating half a year of data on a temporary consortium.")
 	return catalog.Show(cmd.Context(), func(s *scenarios.Stage, c *scenarios.Consortium) error {
 		cfg := ui.NewConfig(cmd, Program, charts.Areas(s.Sealer("op-one").Keys))
-		cfg.Name, cfg.Ledger = "demo", c.Client
+		cfg.Name = "demo"
+		cfg.Ledger = c.Client
 		cfg.Inherited = [][2]string{
 			{"node", strings.Join(c.Nodes, ",")}, {"policy", filepath.Join(c.Dir, bootstrap.PolicyName)},
 		}

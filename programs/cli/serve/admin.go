@@ -99,7 +99,8 @@ yourself. See docs/guides/operator/admins.md.`,
 		Example: "  quorate serve admin add alice --role ca,audit --out alice.json",
 		Args:    cobra.ExactArgs(1),
 	}
-	change, out := changeFlags(cmd, accounts.DefaultDays), cmd.Flags().String("out", "", "admin file to create")
+	change := changeFlags(cmd, accounts.DefaultDays)
+	out := cmd.Flags().String("out", "", "admin file to create")
 	return cli.AdminCommand(cmd,
 		func(ctx context.Context, api *admin.Client, args []string) (a admin.Admin, err error) {
 			in, err := change(args[0])
@@ -128,7 +129,8 @@ func newAdminUpdate() *cobra.Command {
 				return a, err
 			}
 			if a.Name == args[0] {
-				current, api = strings.Split(joinRoles(a.Roles), ","), api.IfUnchanged(a.Roles)
+				current = strings.Split(joinRoles(a.Roles), ",")
+				api = api.IfUnchanged(a.Roles)
 			}
 		}
 		in, err := change(args[0], current...)

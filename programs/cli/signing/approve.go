@@ -12,7 +12,10 @@ import (
 
 // Ask sets the question that follows the review of what the session signs. It is a format for fmt.Sprintf.
 // The default is a general question.
-func (s *Session) Ask(question string, args ...any) { s.question, s.questionArgs = question, args }
+func (s *Session) Ask(question string, args ...any) {
+	s.question = question
+	s.questionArgs = args
+}
 
 // Approve precedes a signature. If there is somebody to ask, at a terminal or on a page, it prints the review of the
 // encoded operations as "quorate sign" would, and returns an error unless they confirm it. Transact and WriteOffer call
@@ -83,7 +86,8 @@ func (s *Session) printReview(f *offer.File, names *offer.Directory) {
 	w := s.cmd.ErrOrStderr()
 	r := newReport("", f.Terms, f.Signers, names)
 	r.Operations, r.Count = f.Review(names), len(f.Operations)
-	r.ChannelName, r.signing = s.Client.Name(), keyIDs(s.Keys)
+	r.ChannelName = s.Client.Name()
+	r.signing = keyIDs(s.Keys)
 	fmt.Fprintln(w) // The command may have printed something of its own.
 	r.printReview(w)
 }

@@ -54,7 +54,8 @@ func WriteCallFile(path string, file *ledger.CallFile, keys []crypto.Signer) (*c
 
 // describeCall describes everything that a signature of the call covers, and lists the signatures so far.
 func describeCall(file *ledger.CallFile) (*cli.Summary, error) {
-	c, signers := file.Call, []string{}
+	c := file.Call
+	signers := []string{}
 	arguments, err := contract.EncodedToJSON(c.Arguments)
 	if err != nil {
 		return nil, input.Usage(fmt.Errorf("the call's arguments cannot be shown: %w", err))
@@ -62,7 +63,8 @@ func describeCall(file *ledger.CallFile) (*cli.Summary, error) {
 	for _, s := range c.Signed.Signatures {
 		signers = append(signers, fmt.Sprintf("%x", ledger.Sum(s.SPKI)))
 	}
-	channel, expires := hex.EncodeToString(file.Channel[:]), c.Signed.Expires.Time().Format(time.RFC3339)
+	channel := hex.EncodeToString(file.Channel[:])
+	expires := c.Signed.Expires.Time().Format(time.RFC3339)
 	shown := cli.Summarise(map[string]any{
 		"channel":   channel,
 		"contract":  c.Contract,

@@ -28,7 +28,8 @@ type Ending struct {
 // operation and each kind of note. No screen can hold all that an author may write, so the last line then says how much
 // there is to read.
 func (e *Ending) Print(w io.Writer) {
-	effects, notes := e.Effects.String(), e.Notes.String()
+	effects := e.Effects.String()
+	notes := e.Notes.String()
 	if rows(effects+notes) <= screenRows {
 		fmt.Fprint(w, effects, notes)
 		return
@@ -39,7 +40,8 @@ func (e *Ending) Print(w io.Writer) {
 	}
 	var short string
 	for room := 4 * screenColumns; room > 0; room /= 2 {
-		if short = overview(e.Operations, crowded, room) + notes; rows(short) < screenRows {
+		short = overview(e.Operations, crowded, room) + notes
+		if rows(short) < screenRows {
 			break
 		}
 	}
@@ -64,7 +66,8 @@ func overview(operations []*describe.Description, notes []string, room int) stri
 		var summaries []string
 		var details []describe.Detail
 		for _, x := range byKind[kind] {
-			summaries, details = append(summaries, x.Summary), append(details, x.Details...)
+			summaries = append(summaries, x.Summary)
+			details = append(details, x.Details...)
 		}
 		line := describe.Description{Summary: Shorten(summaries, max(room, screenColumns/2))}
 		labels, byLabel := groupBy(details, func(d describe.Detail) string { return d.Label })
@@ -97,7 +100,8 @@ func Shorten(values []string, room int) string {
 	slices.SortStableFunc(distinct, func(a, b string) int { return cmp.Compare(len(equal[a]), len(equal[b])) })
 	var text string
 	for i, value := range distinct {
-		if value = digest.ReplaceAllString(value, "…"); len(value) > room {
+		value = digest.ReplaceAllString(value, "…")
+		if len(value) > room {
 			value = strings.ToValidUTF8(value[:room], "") + "…"
 		}
 		if i > 0 && len(text)+len(value) > room {

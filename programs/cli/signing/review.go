@@ -42,7 +42,8 @@ func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, err
 	}
 	r := &Review{Names: &offer.Directory{}, cmd: cmd, client: c, path: path}
 	if r.File, err = offer.Parse(data); err == nil && c != nil {
-		if r.Names, err = offer.LookUp(cmd.Context(), c, r.File); cmd.Flags().Changed("submit") {
+		r.Names, err = offer.LookUp(cmd.Context(), c, r.File)
+		if cmd.Flags().Changed("submit") {
 			err = r.unfinished(err)
 		}
 	}
@@ -57,7 +58,8 @@ func (r *Review) report() *Report {
 	x := newReport(r.path, r.File.Terms, r.File.Missing(), r.Names)
 	x.Operations, x.Count, x.Plan = r.effects, len(r.File.Operations), r.File.Plan() != nil
 	if r.client != nil {
-		x.Verified, x.ChannelName = true, r.client.Name()
+		x.Verified = true
+		x.ChannelName = r.client.Name()
 	}
 	cli.ShareReview(r.cmd, x)
 	return x
@@ -157,7 +159,8 @@ func (r *Review) Submit() (verdicts []ledger.Verdict, err error) {
 			res.Detail = reason.Of(v.Code).Sentence
 			err = cli.Exit(cli.ExitNo)
 		}
-		x.Results, verdicts = append(x.Results, res), append(verdicts, v)
+		x.Results = append(x.Results, res)
+		verdicts = append(verdicts, v)
 		return nil
 	}); failed != nil {
 		return nil, r.unfinished(failed)

@@ -73,7 +73,8 @@ func (f *signFlags) run(path string) error {
 		return err
 	}
 	if f.offline {
-		f.Nodes, f.Policy = nil, ""
+		f.Nodes = nil
+		f.Policy = ""
 	}
 	if block, _ := pem.Decode(data[:min(len(data), ledger.MaxCallFile)]); block == nil || block.Type != "QUORATE CALL" {
 		return f.signOffer(path)
@@ -107,7 +108,8 @@ func (f *signFlags) review() io.Writer { return cli.TextOut(f.Cmd.OutOrStdout(),
 
 func (f *signFlags) confirm(what string) error {
 	// The kind of file is part of the format, so that a page can translate it.
-	format, none := "You are about to sign this "+what+". A signature cannot be withdrawn.", []any{}
+	format := "You are about to sign this " + what + ". A signature cannot be withdrawn."
+	none := []any{}
 	return cli.DemandConfirmation(f.Cmd, format, none...)
 }
 
@@ -173,7 +175,8 @@ func (f *signFlags) signCall(path string) (*cli.Summary, error) {
 	}
 	end := Ending{Operations: []*describe.Description{describe.Args(&file.Call, describe.Names{})}}
 	_ = cli.ShowSummary(&end.Effects, shown) // A strings.Builder does not fail.
-	if end.Print(f.review()); len(f.signers) == 0 {
+	end.Print(f.review())
+	if len(f.signers) == 0 {
 		return shown, nil
 	}
 	keys, err := OpenKeys(f.signers)

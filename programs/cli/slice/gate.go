@@ -54,7 +54,8 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 	f.policy.Monitor(d)
 	d.CertificatesExpire("trust_store_ca", file.Path(file.InsideCA))
 	cfg := file.Config
-	cfg.Follower, cfg.Certificate = follower, d.Certificate
+	cfg.Follower = follower
+	cfg.Certificate = d.Certificate
 	g, err := gate.New(d, cfg)
 	if err != nil {
 		return errors.Join(err, d.Stop())

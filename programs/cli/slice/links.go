@@ -49,7 +49,8 @@ Add the certificates above the CA if partners use "quorate slice sync", because 
 		}
 		result := "anchored"
 		if withdraw {
-			result, err = "withdrawn", o.Withdraw(cmd.Context(), plmn, chain[0])
+			result = "withdrawn"
+			err = o.Withdraw(cmd.Context(), plmn, chain[0])
 		} else {
 			err = o.Anchor(cmd.Context(), plmn, chain)
 		}
@@ -91,7 +92,8 @@ terms in clear, so send it over a confidential channel.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	f.flags(cmd, slicing.RoleLink)
-	x, defaults := cmd.Flags(), slicing.DefaultTerms("", "")
+	x := cmd.Flags()
+	defaults := slicing.DefaultTerms("", "")
 	x.StringVar(&f.visited, "visited", "", "PLMN that the subscribers visit")
 	x.StringVar(&f.home, "home", "", "PLMN that has the subscribers and the slices")
 	x.StringSliceVar(&f.slices, "slice", nil, "S-NSSAI of the home network, as SST or SST-SD; may be repeated")
@@ -226,9 +228,11 @@ func newChange(action slicing.Action, result, short string) *cobra.Command {
 		result := result
 		switch {
 		case local && action == slicing.Suspend:
-			result, err = "blocked", s.store.Block(id)
+			result = "blocked"
+			err = s.store.Block(id)
 		case local:
-			result, err = "unblocked", s.store.Unblock(id)
+			result = "unblocked"
+			err = s.store.Unblock(id)
 		default:
 			var o *slicing.Orchestrator
 			if o, err = s.orchestrator(); err == nil {

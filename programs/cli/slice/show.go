@@ -33,7 +33,8 @@ because the command keeps a copy of the ledger in --dir. It shows the slices onl
 			return slicing.Report{}, err
 		}
 		defer follower.Close()
-		v, now := follower.View(), time.Now()
+		v := follower.View()
+		now := time.Now()
 		if err := v.Fresh(now); err != nil {
 			return slicing.Report{}, err
 		}
@@ -121,7 +122,8 @@ func (f *explainForm) request() (*slicing.Request, error) {
 		if body, err = input.ReadSmall(f.body, slicing.MaxBody); err != nil {
 			return nil, err
 		}
-		if h.Method = http.MethodPost; h.Header.Get("Content-Type") == "" {
+		h.Method = http.MethodPost
+		if h.Header.Get("Content-Type") == "" {
 			h.Header.Set("Content-Type", "application/json")
 		}
 	}
@@ -147,7 +149,8 @@ func (f *explainForm) run(file string) (*cli.Summary, error) {
 		return nil, err
 	}
 	defer follower.Close()
-	v, now := *follower.View(), cmp.Or(f.at, time.Now())
+	v := *follower.View()
+	now := cmp.Or(f.at, time.Now())
 	if !f.at.IsZero() && v.Fresh(time.Now()) == nil {
 		v.AsOf = now
 	}

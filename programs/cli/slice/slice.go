@@ -116,8 +116,10 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 	}
 	// By default, Remote would use --max-age as the lag. It could then stay for a day with a node that withholds the
 	// end of a link.
-	ctx, remote := f.Cmd.Context(), f.Remote
-	remote.Cmd, remote.MaxAge = new(cobra.Command), min(lag, f.maxAge/2)
+	ctx := f.Cmd.Context()
+	remote := f.Remote
+	remote.Cmd = new(cobra.Command)
+	remote.MaxAge = min(lag, f.maxAge/2)
 	remote.Cmd.SetContext(ctx)
 	var err error
 	cfg.Client, f.policy, err = remote.RenewingClient(filepath.Join(string(f.store), trustpolicy.CopyName), f.log)

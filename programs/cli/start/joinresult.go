@@ -112,7 +112,9 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 	// This saves the announced URLs for the next run, which works without them while these nodes do.
 	_, _ = j.connect(j.path(installation.PolicyFile), client.Config{Nodes: j.Nodes, Reader: reader})
 	if a.Organisation == nil && a.Seat == nil {
-		r.Stage, r.Application, r.Fingerprint = joining.Registered, "", ""
+		r.Stage = joining.Registered
+		r.Application = ""
+		r.Fingerprint = ""
 		return s.Add("%s is registered already. To register its service, run: quorate join %s", a.Name, quote(j.dir))
 	}
 	addResilience(s, c)
@@ -152,14 +154,16 @@ func (j *joinFlags) saveContext(s *cli.Summary, r *joined, file *installation.Fi
 		nodes = append(slices.Clone(nodes), file.NodeURL())
 	}
 	folder := cli.FolderContext{Name: contextName(r.Organisation, j.channel), Nodes: nodes, Policy: policy}
-	if folder.KeyDir = j.path(installation.OfflineDir); j.operator {
+	folder.KeyDir = j.path(installation.OfflineDir)
+	if j.operator {
 		folder.Service = j.path(installation.AdminFile)
 	}
 	name, current, err := cli.SaveContext(j.Cmd.Context(), folder)
 	if err == nil && j.operator {
 		_ = os.Remove(folder.Service) // A second copy in offline/ does no harm.
 	}
-	switch r.Context = name; {
+	r.Context = name
+	switch {
 	case err != nil:
 		s.Add("No context was saved: %v. Other commands need --node and --policy %s.", err, quote(policy))
 	case name != current:

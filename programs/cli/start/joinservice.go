@@ -41,7 +41,8 @@ func (j *joinFlags) serviceOrNil() (*joining.Service, error) {
 func (j *joinFlags) registerService(s *cli.Summary, status *joining.Status) (*cli.Summary, error) {
 	unsigned := false
 	done, err := status.RegisterService(j.Cmd.Context(), j.dir, func() (operator.Admins, error) {
-		if unsigned = len(j.signing.Signers) == 0 && j.signing.Offer == ""; unsigned {
+		unsigned = len(j.signing.Signers) == 0 && j.signing.Offer == ""
+		if unsigned {
 			if _, err := os.Stat(j.path(installation.AdminKey)); err == nil {
 				j.signing.Signers = []string{j.path(installation.AdminKey)}
 			}

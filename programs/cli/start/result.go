@@ -160,9 +160,11 @@ func show(w io.Writer, r *result) error {
 	}
 	say("Created %s for the organisation %s.", r.created.Dir, r.Organisation)
 	say("")
-	console, ocsp := r.Node+r.reach(), ""
+	console := r.Node + r.reach()
+	ocsp := ""
 	if r.Customers != nil {
-		console, ocsp = r.Customers.Node, r.Customers.OCSP
+		console = r.Customers.Node
+		ocsp = r.Customers.OCSP
 	}
 	cli.PrintFields(w, 20, "  root certificate", r.Root, "  login", r.Login, "  console", console, "  OCSP", ocsp)
 	say("")

@@ -69,7 +69,8 @@ func takeOver(cmd *cobra.Command, cfg installation.CreateConfig, stepPath string
 	if err != nil {
 		return nil, err
 	}
-	r.StepCA, part.Imported = part, t.Imported
+	r.StepCA = part
+	part.Imported = t.Imported
 	for _, g := range t.Plan.Grants {
 		if r.ACME == "" && g.Settings.Directory != "" {
 			r.ACME = acme.DirectoryURL(t.Plan.URL, g.Settings.Directory)

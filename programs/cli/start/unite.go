@@ -233,7 +233,8 @@ func (u *uniteFlags) describeApplication(created *joining.Created) *cli.Summary 
 	s := cli.Summarise(r, "%s applies to unite. Its own ledger keeps running during the vote.", a.Name)
 	if a.Organisation == nil && a.Seat == nil {
 		r.Stage = joining.Registered
-		r.Application, r.Fingerprint = "", ""
+		r.Application = ""
+		r.Fingerprint = ""
 		return s.Add("It needs no vote, because it is registered already. Run: quorate unite %s", quote(u.dir))
 	}
 	addResilience(s, created)

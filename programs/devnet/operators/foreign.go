@@ -45,14 +45,16 @@ func BuyForeign(ctx context.Context, adminFile string, n int) ([]Identity, error
 		}
 		issuer := Identity{cert, key}
 		if i > 0 {
-			issuer, cert.Subject = all[0], pkix.Name{SerialNumber: fmt.Sprintf("OUT-%06d", i)}
+			issuer = all[0]
+			cert.Subject = pkix.Name{SerialNumber: fmt.Sprintf("OUT-%06d", i)}
 			note.Entries = append(note.Entries, cert.Subject.SerialNumber)
 		}
 		der, err := x509.CreateCertificate(rand.Reader, cert, issuer.Certificate, key.Public(), issuer.Key)
 		if err == nil {
 			cert, err = x509.ParseCertificate(der)
 		}
-		if all = append(all, Identity{cert, key}); err != nil {
+		all = append(all, Identity{cert, key})
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -94,11 +94,13 @@ func Start(
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+time.Duration(entries)*entryTimeout)
 	defer cancel()
-	operators, errs := make([]*Operator, len(orgs)), make([]error, len(orgs))
+	operators := make([]*Operator, len(orgs))
+	errs := make([]error, len(orgs))
 	var wg sync.WaitGroup
 	for i, org := range orgs {
 		wg.Go(func() {
-			if operators[i], errs[i] = l.start(ctx, org); errs[i] != nil {
+			operators[i], errs[i] = l.start(ctx, org)
+			if errs[i] != nil {
 				errs[i] = fmt.Errorf("starting the service of %s: %w", org.Name, errs[i])
 			}
 		})

@@ -41,7 +41,8 @@ func Start(dir string) (*Platform, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, mux := &Platform{Daemon: d, dir: dir, events: map[string][]callout.Event{}}, http.NewServeMux()
+	p := &Platform{Daemon: d, dir: dir, events: map[string][]callout.Event{}}
+	mux := http.NewServeMux()
 	mux.Handle("POST /{operator}/sign", serve(p.sign))
 	mux.Handle("POST /{operator}/token", serve(func(_ string, r callout.TokenRequest) any {
 		if digits, _, ok := strings.Cut(r.Token, "."); ok {

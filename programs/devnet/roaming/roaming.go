@@ -38,7 +38,8 @@ type Operator struct {
 
 // Pair sets up op-one as PLMN 001-01 and op-two as 001-02, in a consortium with the layout of "quorate up --dir".
 func Pair(ctx context.Context, dir string, c *client.Client) (one, two *Operator, err error) {
-	one, two = &Operator{Name: "op-one", PLMN: "001-01"}, &Operator{Name: "op-two", PLMN: "001-02"}
+	one = &Operator{Name: "op-one", PLMN: "001-01"}
+	two = &Operator{Name: "op-two", PLMN: "001-02"}
 	for _, o := range []*Operator{one, two} {
 		if err := o.setUp(ctx, dir, c); err != nil {
 			return nil, nil, fmt.Errorf("setting up %s: %w", o.Name, err)
@@ -102,7 +103,8 @@ func (o *Operator) newCA() (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.Key, cfg.CommonName = key, "Roaming CA"
+	cfg.Key = key
+	cfg.CommonName = "Roaming CA"
 	issuing, err := authority.NewIssuingCA(cfg, root, rootKey)
 	o.Chain = []*x509.Certificate{issuing, root}
 	return key, err

@@ -40,7 +40,9 @@ func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error
 		return nil, errors.Join(err, d.Stop())
 	}
 	d.OnClose(cfg.Follower.Close)
-	cfg.Listen, cfg.Outbound, cfg.Certificate = "127.0.0.1:0", "127.0.0.1:0", func() *tls.Certificate {
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Outbound = "127.0.0.1:0"
+	cfg.Certificate = func() *tls.Certificate {
 		return o.Certificate
 	}
 	cfg.Records = filepath.Join(string(o.Store), "records")
@@ -111,7 +113,8 @@ type Session struct {
 // NewSession returns the request for a slice that has an SD.
 func NewSession(slice slicing.Slice) Session {
 	sst, sd, _ := strings.Cut(string(slice), "-")
-	snssai, plmn := fmt.Sprintf(`{"sst":%s,"sd":%q}`, sst, sd), `{"mcc":"001","mnc":"01"}`
+	snssai := fmt.Sprintf(`{"sst":%s,"sd":%q}`, sst, sd)
+	plmn := `{"mcc":"001","mnc":"01"}`
 	claims := `{"iss":"8d1e6f42-5a0b-4c3d-9e7f-102132435465","sub":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","aud":"SMF","scope":"nsmf-pdusession","exp":4102444800,"consumerPlmnId":` + plmn + `,"producerSnssaiList":[` + snssai +
 		`]}`
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }

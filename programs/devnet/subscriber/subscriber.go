@@ -138,7 +138,8 @@ func (p *Page) path() string { return p.URL.Scheme + "://" + p.URL.Host + p.URL.
 
 // Open loads a page, or submits a form to it unless form is nil. A status of 400 or more is an error.
 func (b *Browser) Open(ctx context.Context, address string, form url.Values) (*Page, error) {
-	method, header := http.MethodGet, http.Header{"Accept": {"text/html"}}
+	method := http.MethodGet
+	header := http.Header{"Accept": {"text/html"}}
 	if form != nil {
 		method = http.MethodPost
 		header.Set("Content-Type", "application/x-www-form-urlencoded")

@@ -120,7 +120,8 @@ func readArchive(r io.ReaderAt, size int64) (*archive, error) {
 	if err := checkNoPrograms(r, size, z.File); err != nil {
 		return nil, err
 	}
-	a, sum := new(archive), digest{sha256.New()}
+	a := new(archive)
+	sum := digest{sha256.New()}
 	for _, f := range z.File[:last] {
 		if err := read(f, func(r io.Reader) error { return sum.copy(io.Discard, &f.FileHeader, r) }); err != nil {
 			return nil, err
@@ -163,7 +164,8 @@ func checkEntries(entries []*zip.File, limit uint64) error {
 		case f.UncompressedSize64 > limit:
 			return fmt.Errorf("%q is larger than the backup", f.Name)
 		}
-		seen[f.Name], limit = true, limit-f.UncompressedSize64
+		seen[f.Name] = true
+		limit = limit - f.UncompressedSize64
 	}
 	return nil
 }

@@ -138,7 +138,8 @@ func (b *backup) write(ctx context.Context, w io.Writer) error {
 // identify returns a manifest with the fields that tell one installation from another.
 func identify(cfg *installation.Config) (m manifest) {
 	if cfg.Node != nil {
-		m.Channel, m.Member = fmt.Sprintf("%x", cfg.Node.ChannelID), cfg.Node.Member
+		m.Channel = fmt.Sprintf("%x", cfg.Node.ChannelID)
+		m.Member = cfg.Node.Member
 	}
 	if cfg.Service != nil {
 		m.Trail = cfg.Service.TrailName()
@@ -163,7 +164,9 @@ func (b *backup) addDatabase(ctx context.Context) error {
 		return nil
 	}
 	db := b.cfg.Service.SQLite()
-	if b.Database, b.Postgres = db != "", db == ""; b.Postgres {
+	b.Database = db != ""
+	b.Postgres = db == ""
+	if b.Postgres {
 		return nil
 	}
 	tmp, err := os.OpenFile(b.File+"."+rand.Text()+temporarySuffix, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -183,7 +186,8 @@ func (b *backup) addFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.Outside, b.InModule = append(b.Outside, found.outside...), found.inModule
+	b.Outside = append(b.Outside, found.outside...)
+	b.InModule = found.inModule
 	for _, name := range found.inside {
 		if err := b.addFile(filesPrefix+name, filepath.Join(b.cfg.Dir, name)); err != nil {
 			return err

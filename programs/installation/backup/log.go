@@ -27,7 +27,8 @@ func (r *restore) surveyLog(ctx context.Context) (err error) {
 		return err
 	}
 	f := &nodeFacts{data: n.Data, replica: n.Replica != nil, peerNamed: len(r.Peers) > 0}
-	r.facts.node, f.peerKnown = f, f.peerNamed
+	r.facts.node = f
+	f.peerKnown = f.peerNamed
 	for name := range n.Peers {
 		f.peerKnown = f.peerKnown || name != n.Member
 	}
@@ -54,7 +55,8 @@ func (r *restore) lookAround(ctx context.Context) error {
 	var services []*operator.Config
 	policies := r.Policies
 	if s := r.cfg.Service; s != nil {
-		services, policies = append(services, s), append(slices.Clip(policies), s.StatePath(trustpolicy.CopyName))
+		services = append(services, s)
+		policies = append(slices.Clip(policies), s.StatePath(trustpolicy.CopyName))
 	}
 	if r.staged != "" {
 		services = append(services, r.stagedService())
@@ -71,12 +73,14 @@ func (r *restore) lookAround(ctx context.Context) error {
 
 // describeCopy adds what the survey has found to the facts.
 func (r *restore) describeCopy(ctx context.Context, f *nodeFacts) error {
-	n, s := r.cfg.Node, r.survey
+	n := r.cfg.Node
+	s := r.survey
 	set, err := s.Members()
 	if err != nil {
 		return err
 	}
-	if f.best, f.bestTime = FromBackup, s.Time(); s.From() == n.Data {
+	f.best, f.bestTime = FromBackup, s.Time()
+	if s.From() == n.Data {
 		f.best = FromFolder
 	}
 	f.intact, f.outgrown, f.peerKnown = s.OwnIsComplete(), s.Outgrown(), f.peerKnown || s.HasPeerAddress(n.Member)

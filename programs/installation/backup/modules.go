@@ -80,7 +80,8 @@ func (r *restore) checkFiles(ctx context.Context) error {
 			r.result.Modules = append(r.result.Modules, uri)
 		}
 	}
-	if slices.Sort(r.result.Modules); len(r.result.Modules) > 0 {
+	slices.Sort(r.result.Modules)
+	if len(r.result.Modules) > 0 {
 		return nil
 	}
 	if err := r.cfg.CheckFiles(); err != nil {

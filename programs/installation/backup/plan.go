@@ -92,7 +92,10 @@ func decide(f facts) (p Plan, err error) {
 		if p.Step, err = n.step(); err != nil {
 			return Plan{}, err
 		}
-		p.Log, p.LogTime, p.OneOfTwo, p.Doubt = n.best, n.bestTime, p.Step == Fetch && n.members == 2, n.doubt
+		p.Log = n.best
+		p.LogTime = n.bestTime
+		p.OneOfTwo = p.Step == Fetch && n.members == 2
+		p.Doubt = n.doubt
 	}
 	if f.backupTime.IsZero() && (p.Step == "" || p.Step == Keep) {
 		return Plan{}, input.Usage(errors.New("there is nothing to restore, because no node has lost its data; name a backup, or move the node's data directory out of the folder if the node refuses it"))

@@ -122,7 +122,8 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 	if err := r.removeTemporaryFiles(); err != nil {
 		return nil, err
 	}
-	r.result.Aside, r.result.Config = r.aside, r.cfg
+	r.result.Aside = r.aside
+	r.result.Config = r.cfg
 	if r.Finish != nil {
 		r.Finish(&r.result)
 	}
@@ -152,7 +153,8 @@ func (r *restore) agree(context.Context) (err error) {
 
 // replacedPaths returns the files and directories that the plan replaces.
 func (r *restore) replacedPaths() (paths []string) {
-	step, s := r.result.Step, r.cfg.Service
+	step := r.result.Step
+	s := r.cfg.Service
 	if step == NewLog || step == Fetch {
 		paths = append(paths, r.cfg.Node.Data)
 	}
@@ -242,7 +244,8 @@ func (r *restore) addFiles(context.Context) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	r.earlier, r.marked = string(content), err == nil
+	r.earlier = string(content)
+	r.marked = err == nil
 	r.facts.newFolder = r.marked || !exists(r.Config)
 	switch {
 	case r.Backup == "" && r.marked:
@@ -299,7 +302,8 @@ func (r *restore) addConfig() error {
 		return reason.New(reason.BackupUnusable, "%s: %v", r.Backup, err)
 	}
 	if cfg := theirs.cfg; cfg.HasService() && !filepath.IsAbs(cfg.SQLite()) {
-		if cfg.Database = r.Database; !servicedb.IsPostgres(r.Database) {
+		cfg.Database = r.Database
+		if !servicedb.IsPostgres(r.Database) {
 			return reason.New(reason.BackupUnusable,
 				"the backup's configuration names a database server; pass its postgres:// URL with --database")
 		}

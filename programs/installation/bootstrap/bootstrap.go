@@ -53,7 +53,8 @@ type genesisFile struct {
 
 // Within makes the file describe an additional channel of the main channel with this id and these members.
 func (g *genesisFile) Within(main ledger.Hash, set *ledger.MemberSet) {
-	g.main, g.mainSet = main, new(ledger.Sum(ledger.Encode(set)))
+	g.main = main
+	g.mainSet = new(ledger.Sum(ledger.Encode(set)))
 }
 
 // OrgForm describes an organisation in a genesis file or a proposal file.
@@ -97,7 +98,8 @@ func ParseGenesisFile(data []byte) (*genesisFile, error) {
 
 // withMembers inserts the members ca-b, ca-c, ... after the first organisation until there are n members.
 func (g *genesisFile) withMembers(n int) {
-	first, rest := g.Organisations[:1:1], g.Organisations[1:]
+	first := g.Organisations[:1:1]
+	rest := g.Organisations[1:]
 	for i := 1; i < n; i++ {
 		letter := string(rune('a' + i))
 		first = append(first, genesisOrg{
@@ -176,7 +178,8 @@ func (g *genesisFile) writeFolders(dir string, genesis []byte, now time.Time) er
 		return err
 	}
 	block, _ := ledger.ParseBlock(genesis) // GenesisMembers has parsed it.
-	policy, addresses := FirstPolicy(members, now), g.Addresses()
+	policy := FirstPolicy(members, now)
+	addresses := g.Addresses()
 	if len(addresses) == 0 {
 		addresses = LoopbackAddresses(members.Names())
 	}
@@ -267,7 +270,8 @@ func (g *genesisFile) Keys(
 		}
 		if org.Roles&ledger.RoleMember != 0 {
 			m, governance, blockKey := k.member(o.Name)
-			f.Members, gov = append(f.Members, m), append(gov, governance)
+			f.Members = append(f.Members, m)
+			gov = append(gov, governance)
 			if block == nil {
 				block = blockKey
 			}

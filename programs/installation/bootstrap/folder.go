@@ -56,11 +56,13 @@ func writeMember(dir, name string, genesis, policy, config []byte) error {
 // memberConfig returns the configuration file of one of the first members. A member that clients reach from other
 // machines gets a monitor. The others may share a machine, so they do not.
 func (g *genesisFile) memberConfig(name string, channel ledger.Hash, addresses map[string]Addresses) []byte {
-	own, peers := addresses[name], map[string]string{}
+	own := addresses[name]
+	peers := map[string]string{}
 	node := map[string]any{"member": name, "channel": hex.EncodeToString(channel[:]), "listen": "127.0.0.1:8440"}
 	file := map[string]any{"node": node}
 	if own.Client != "" {
-		if node["listen"] = listenAddress(own.Client); !IsLoopback(own.Client) {
+		node["listen"] = listenAddress(own.Client)
+		if !IsLoopback(own.Client) {
 			file["monitor"] = "127.0.0.1:8449"
 		}
 	}

@@ -31,7 +31,8 @@ func ReadResponders(path string) (ders [][]byte, err error) {
 		if block == nil {
 			break
 		}
-		ders, rest = append(ders, block.Bytes), more
+		ders = append(ders, block.Bytes)
+		rest = more
 		again = append(again, ca.EncodeCertificate(block.Bytes)...)
 	}
 	if len(ders) == 0 || !bytes.Equal(again, data) {

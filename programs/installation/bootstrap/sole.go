@@ -54,10 +54,13 @@ func SoleGenesis(s Sole, now time.Time) ([]byte, error) {
 		org.Roles = append(org.Roles, "operator")
 	}
 	if s.SerialPrefix != "" {
-		org.Roles, org.SerialPrefixes, org.LineKeys = append(org.Roles, "vendor"), []string{s.SerialPrefix}, 1
+		org.Roles = append(org.Roles, "vendor")
+		org.SerialPrefixes = []string{s.SerialPrefix}
+		org.LineKeys = 1
 	}
 	g := genesisFile{Consortium: s.DNS, Channel: s.Channel, StandardContracts: true, Organisations: []genesisOrg{org}}
-	if g.Private = s.Private; s.MainSet != nil {
+	g.Private = s.Private
+	if s.MainSet != nil {
 		g.Within(s.Main, s.MainSet)
 	}
 	return g.build(KeySource{Dir: s.Keys, flat: true}, now)

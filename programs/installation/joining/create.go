@@ -201,14 +201,16 @@ func (c *creation) connect() (err error) {
 	if c.basis, err = governance.ReadBasis(c.ctx, c.client, c.Application.Name); err != nil {
 		return err
 	}
-	c.Application.Channel, c.Members = c.basis.Channel, c.basis.Members
+	c.Application.Channel = c.basis.Channel
+	c.Members = c.basis.Members
 	return nil
 }
 
 // checkName checks the names in the application against the ledger. If the applicant is registered already, it removes
 // the registration from the application.
 func (c *creation) checkName() error {
-	a, registered := c.Application, c.basis.Registered
+	a := c.Application
+	registered := c.basis.Registered
 	switch {
 	case a.Seat != nil && a.Seat.Replaces != "" && c.Members.ByName(a.Seat.Replaces) == nil:
 		return input.Usage(fmt.Errorf("--remove %s: that is not a member; the members are %s",
@@ -326,7 +328,8 @@ func (c *creation) configure(channel *member.Channel, seen uint64) error {
 
 // generateKeys generates the applicant's keys, and puts their public halves into the application.
 func (c *creation) generateKeys() (err error) {
-	org, seat := c.Application.Organisation, c.Application.Seat
+	org := c.Application.Organisation
+	seat := c.Application.Seat
 	if org != nil && len(org.AdminKeys) == 0 {
 		admin, err := c.generate(installation.AdminKey, profile.P256)
 		if err != nil {
@@ -385,7 +388,8 @@ func (c *creation) write() error {
 func writeApplication(dir string, to client.Config, a *governance.Application) error {
 	saved := folderRecord{Nodes: to.Nodes, Channel: to.Channel, Application: string(a.Encode())}
 	if a.Organisation == nil && a.Seat == nil {
-		saved.Application, saved.Registered = "", a.Name
+		saved.Application = ""
+		saved.Registered = a.Name
 	}
 	data, err := json.MarshalIndent(saved, "", "  ")
 	if err != nil {

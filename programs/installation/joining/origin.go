@@ -278,7 +278,8 @@ func (c *creation) draftFromOrigin(keys []Key) error {
 // checkCollisions fails if another organisation on the new ledger has the applicant's name or one of its namespaces. If
 // the applicant itself is registered already, it removes the registration from the application.
 func (c *creation) checkCollisions() error {
-	a, registered := c.Application, c.basis.Registered
+	a := c.Application
+	registered := c.basis.Registered
 	if c.basis.Channel == c.origin.cfg.Node.ChannelID {
 		return reason.New(reason.CannotUnite, "--node names the own ledger of %s; name a node of the other one", a.Name)
 	}
@@ -289,7 +290,8 @@ func (c *creation) checkCollisions() error {
 		return reason.New(reason.MemberReused, "%s is or has been a member of the new ledger; apply without --host", a.Name)
 	}
 	if registered != nil {
-		a.Organisation, a.Namespaces = nil, nil
+		a.Organisation = nil
+		a.Namespaces = nil
 		return nil
 	}
 	granted, err := c.client.Registry().Namespaces(c.ctx)
@@ -335,7 +337,8 @@ func (o *origin) checkGranted(there *client.Organisation, namespaces []client.Na
 			lacks = append(lacks, fmt.Sprintf(format, args...))
 		}
 	}
-	roles, need := o.org.Roles&^(there.Roles|ledger.RoleMember), o.inventory.Publications
+	roles := o.org.Roles &^ (there.Roles | ledger.RoleMember)
+	need := o.inventory.Publications
 	note(there.State != ledger.OrgActive, "an active registration")
 	note(!sameAdmins(&there.Organisation, &o.org.Organisation), "its present admins")
 	note(roles != 0, "the roles %s", ledger.RoleNames(roles))

@@ -219,7 +219,8 @@ func (u *uniter) checkLedgers(ctx context.Context, cfg *installation.Config) (*o
 	if err != nil {
 		return nil, err
 	}
-	there, registered := u.Vote.client, u.Vote.basis.Registered
+	there := u.Vote.client
+	registered := u.Vote.basis.Registered
 	namespaces, err := there.Registry().Namespaces(ctx)
 	if err != nil {
 		return nil, err

@@ -159,7 +159,8 @@ func (r *resumption) open() error {
 		return err
 	}
 	var saved folderRecord
-	if err = input.StrictJSON(data, &saved); saved.Registered != "" {
+	err = input.StrictJSON(data, &saved)
+	if saved.Registered != "" {
 		r.Application = &governance.Application{Name: saved.Registered}
 	} else if err == nil {
 		r.Application, err = governance.ParseApplication([]byte(saved.Application))
@@ -177,7 +178,8 @@ func (r *resumption) open() error {
 	if r.basis, err = governance.ReadBasis(client.WithAnnounced(r.ctx), r.client, r.Application.Name); err != nil {
 		return err
 	}
-	r.Members, r.nodes = r.basis.Members, r.ledger.Nodes
+	r.Members = r.basis.Members
+	r.nodes = r.ledger.Nodes
 	return nil
 }
 
@@ -240,9 +242,11 @@ func (r *resumption) findProposal() error {
 	r.Stage = Unproposed
 	err := governance.EachProposal(r.ctx, r.client, false, func(p *wire.ProposalPage) {
 		if has(p) && p.Status.Due != nil {
-			r.Stage, r.Proposal = Delayed, p
+			r.Stage = Delayed
+			r.Proposal = p
 		} else if has(p) && r.Stage != Delayed {
-			r.Stage, r.Proposal = Proposed, p
+			r.Stage = Proposed
+			r.Proposal = p
 		}
 	})
 	if err != nil || r.Proposal != nil {
@@ -250,7 +254,8 @@ func (r *resumption) findProposal() error {
 	}
 	seen := 0
 	for p, err := range governance.Proposals(r.ctx, r.client, 0, true) {
-		if seen++; err != nil || seen > recentProposals {
+		seen++
+		if err != nil || seen > recentProposals {
 			return err
 		}
 		if has(p) {
@@ -363,7 +368,8 @@ func (r *resumption) renew() error {
 		return errors.New("the application does not fit the ledger; apply again in a new directory")
 	}
 	if r.basis.Registered != nil {
-		a.Organisation, a.Namespaces = nil, nil
+		a.Organisation = nil
+		a.Namespaces = nil
 	}
 	if r.Members.ByName(a.Seat.Replaces) == nil {
 		a.Seat.Replaces = ""

@@ -30,7 +30,8 @@ func (c *creation) draftService() (err error) {
 	if s == nil {
 		return nil
 	}
-	if s.Host = strings.ToLower(s.Host); c.Seat != nil {
+	s.Host = strings.ToLower(s.Host)
+	if c.Seat != nil {
 		s.Port = c.Seat.Port
 	} else {
 		s.Port, err = installation.ChoosePort(s.Port)
@@ -45,21 +46,25 @@ func (c *creation) addService(stage *installation.Staging) (err error) {
 	}
 	s := c.Service.Addresses.Service()
 	s.Organisation, s.LegalName = c.Application.Name, c.Organisation.LegalName
-	s.CA, s.Nodes = c.Service.CA, c.Ledger.Nodes
+	s.CA = c.Service.CA
+	s.Nodes = c.Ledger.Nodes
 	var owner ledger.OrgID // The applicant has no id yet.
 	var namespaces []client.Namespace
 	for _, claim := range c.Namespaces {
 		var n client.Namespace
-		n.Type, n.Value = claim.Type, claim.Value
+		n.Type = claim.Type
+		n.Value = claim.Value
 		namespaces = append(namespaces, n)
 	}
 	if known := c.basis.Registered; known != nil {
-		owner, s.LegalName = known.ID, known.LegalName
+		owner = known.ID
+		s.LegalName = known.LegalName
 		if namespaces, err = c.client.Registry().Namespaces(c.ctx); err != nil {
 			return err
 		}
 	}
-	if s.DeviceDomain = operator.DeviceDomain(namespaces, owner); s.DeviceDomain == "" {
+	s.DeviceDomain = operator.DeviceDomain(namespaces, owner)
+	if s.DeviceDomain == "" {
 		return input.Usage(fmt.Errorf("the service of %s needs a domain; apply for one with --namespace dns:SUFFIX, or with quorate org update if you are registered", s.Organisation))
 	}
 	if c.File == nil {

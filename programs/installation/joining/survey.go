@@ -176,7 +176,8 @@ func (s *survey) describe(kind, text string, operations []wire.Operation) Term {
 			s.names[o.ID] = org.Name
 		}
 		x := describe.Operation(o, s.lookups())
-		if term.Operations = append(term.Operations, x); x.Text != "" {
+		term.Operations = append(term.Operations, x)
+		if x.Text != "" {
 			term.Source += strings.TrimRight(x.Text, "\n") + "\n"
 		}
 	}

@@ -280,7 +280,8 @@ func (u *uniter) install() error {
 
 // installNode gives the new node's files, if there are any, their final names.
 func (u *uniter) installNode() error {
-	next, final := u.path(nextNodeDir), u.path(installation.NodeDir)
+	next := u.path(nextNodeDir)
+	final := u.path(installation.NodeDir)
 	names, err := disk.Children(next)
 	if err != nil {
 		return err

@@ -82,7 +82,8 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 		m.Last() != nil {
 		latest = max(latest, ledger.Millis(m.Last().Time*1000))
 	}
-	if misdated = latest.Time().UTC(); latest <= ledger.MillisOf(now)+ledger.MaxTimeAhead {
+	misdated = latest.Time().UTC()
+	if latest <= ledger.MillisOf(now)+ledger.MaxTimeAhead {
 		return misdated, reason.New(reason.NothingChanges, "the log is dated %s, which is not ahead of the clock; if the clock is still wrong, correct it first", misdated.Format(time.RFC3339))
 	}
 	return misdated, nil
@@ -93,7 +94,8 @@ const maxResetAge = 7 * 24 * time.Hour
 
 // checkResetTime refuses a plan that takes the ledger to a time that is wrong by this machine's clock.
 func checkResetTime(p *ledger.Plan, now time.Time) error {
-	earliest, latest := ledger.MillisOf(now.Add(-maxResetAge)), ledger.MillisOf(now)+ledger.MaxTimeAhead
+	earliest := ledger.MillisOf(now.Add(-maxResetAge))
+	latest := ledger.MillisOf(now) + ledger.MaxTimeAhead
 	if p.ResetTo == 0 || earliest <= p.ResetTo && p.ResetTo <= latest {
 		return nil
 	}

@@ -84,7 +84,8 @@ func (c *Channel) LookAround(ctx context.Context, policies, urls []string) error
 func (c Channel) askNodes(ctx context.Context, urls []string) (node.Sighting, error) {
 	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	seen, own := make([]node.Sighting, len(urls)), make([]bool, len(urls))
+	seen := make([]node.Sighting, len(urls))
+	own := make([]bool, len(urls))
 	var wg sync.WaitGroup
 	for i, address := range urls {
 		wg.Go(func() {

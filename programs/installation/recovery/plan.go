@@ -40,8 +40,8 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is not among the members %v", name, set.Names())
 		}
-		signers, blockKeys = append(signers, ledger.Sum(m.Keys[ledger.KeyGovernance])),
-			append(blockKeys, ledger.Sum(m.Keys[ledger.KeyBlock]))
+		signers = append(signers, ledger.Sum(m.Keys[ledger.KeyGovernance]))
+		blockKeys = append(blockKeys, ledger.Sum(m.Keys[ledger.KeyBlock]))
 	}
 	if uint64(len(signers)) < set.Quorum {
 		return nil, reason.New(reason.BadApproval,

@@ -167,7 +167,8 @@ func openDirectory(dir string) (*source, error) {
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, err
 	}
-	if s.running = errors.Is(err, fsck.ErrInUse); err != nil || len(final.Checkpoint) == 0 {
+	s.running = errors.Is(err, fsck.ErrInUse)
+	if err != nil || len(final.Checkpoint) == 0 {
 		return s, nil
 	}
 	s.sound = true
@@ -230,7 +231,8 @@ func checkpointOf(note []byte) tlog.Checkpoint {
 
 // compareNotes orders unverified checkpoints by log, and then by size.
 func compareNotes(a, b []byte) int {
-	x, y := checkpointOf(a), checkpointOf(b)
+	x := checkpointOf(a)
+	y := checkpointOf(b)
 	return cmp.Or(cmp.Compare(x.Log(), y.Log()), cmp.Compare(x.Size, y.Size))
 }
 

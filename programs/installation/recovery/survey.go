@@ -173,7 +173,8 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	if s.own = own; s.own.running {
+	s.own = own
+	if s.own.running {
 		return fmt.Errorf("%s is in use; stop this member's node first", s.channel.Data)
 	}
 	if s.own.note != nil {
@@ -184,7 +185,8 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 		if err != nil {
 			return err
 		}
-		if s.add(x); x.note == nil {
+		s.add(x)
+		if x.note == nil {
 			return reason.New(reason.BadCopy,
 				"%s has no checkpoint; name an export, an auditor's directory or a node's data directory", name)
 		}
@@ -232,7 +234,8 @@ func (s *Survey) rebuildBest(ctx context.Context) error {
 	for _, x := range candidates {
 		r, err := s.channel.rebuild(ctx, x)
 		if err == nil || !isSourceFault(ctx, err) {
-			s.best, s.from = r, x.name
+			s.best = r
+			s.from = x.name
 			return err
 		}
 		s.Sources[slices.Index(s.sources, x)].Ignored = err.Error()

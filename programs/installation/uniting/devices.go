@@ -36,7 +36,8 @@ type copier struct {
 func Devices(ctx context.Context, cfg Config) error {
 	m := &copier{Config: cfg, caCertificates: map[ledger.Hash][]byte{}, refused: map[ledger.Hash]bool{}}
 	head, err := cfg.Old.Head(ctx)
-	if m.size = head.Size; err != nil {
+	m.size = head.Size
+	if err != nil {
 		return err
 	}
 	if m.old, err = readRegistry(ctx, cfg.Old, cfg.From); err != nil {

@@ -34,7 +34,9 @@ func list(ctx context.Context, r record.Reader, kind record.Kind, after []byte, 
 			if err != nil {
 				return err
 			}
-			if after, seen = rec.Key, seen+1; seen == perListing {
+			after = rec.Key
+			seen = seen + 1
+			if seen == perListing {
 				break
 			}
 		}

@@ -45,7 +45,8 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 	if err != nil {
 		return nil, err
 	}
-	t, endedCAs := tally{copied: map[ledger.Status]int{}, lots: map[string]bool{}}, reg.endedCAs(now)
+	t := tally{copied: map[ledger.Status]int{}, lots: map[string]bool{}}
+	endedCAs := reg.endedCAs(now)
 	err = publications(ctx, old, org, 0, func(p *record.Publication, status ledger.Status) error {
 		if status != ledger.Good {
 			t.refused++

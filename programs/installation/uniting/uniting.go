@@ -128,7 +128,8 @@ func inParts[T any](
 	}
 	var part []T
 	err := produce(func(v T) {
-		if part = append(part, v); len(part) == size {
+		part = append(part, v)
+		if len(part) == size {
 			start(part)
 			part = nil
 		}

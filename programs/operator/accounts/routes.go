@@ -69,7 +69,8 @@ func (s *Store) Mount(api *admin.API) {
 
 // apply returns an admin after a change.
 func (c Change) apply(a admin.Admin, now time.Time) (admin.Admin, error) {
-	if a.Name = c.Name; len(c.Roles) > 0 {
+	a.Name = c.Name
+	if len(c.Roles) > 0 {
 		a.Roles = slices.Compact(slices.Sorted(slices.Values(c.Roles)))
 	}
 	if c.Days != 0 {
@@ -215,7 +216,8 @@ func (s *Store) rotate(ctx context.Context, r Ref) (out Credential, err error) {
 		if err != nil {
 			return err
 		}
-		if out = a.newToken(); name == caller.Name {
+		out = a.newToken()
+		if name == caller.Name {
 			return nil
 		}
 		return MayManage(caller, a.Admin)

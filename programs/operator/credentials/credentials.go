@@ -66,7 +66,9 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 			Now:          env.Now,
 		}
 		if login.Provider != nil { // Unlike the service's other listeners, it has a certificate that phones trust.
-			cfg.URL, cfg.StatusOrigin, cfg.Name = login.IssuerURL(), "", login.Provider.Name
+			cfg.URL = login.IssuerURL()
+			cfg.StatusOrigin = ""
+			cfg.Name = login.Provider.Name
 		}
 		issuer, err := credential.NewIssuer(cfg)
 		if err != nil {

@@ -119,7 +119,8 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 	if err == nil && !renewed {
 		var valid, lastExpiry int64
 		valid, lastExpiry, err = imported.Validity(ctx, s.cfg.DB, imported.IssuerKey(i.Chain[0]), s.cfg.Now())
-		info.Valid, info.lastExpiry = info.Valid+valid, max(info.lastExpiry, lastExpiry)
+		info.Valid = info.Valid + valid
+		info.lastExpiry = max(info.lastExpiry, lastExpiry)
 	}
 	return info, err
 }
@@ -188,7 +189,8 @@ func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {
 	if err != nil {
 		return IssuerInfo{}, err
 	}
-	id, root := ca.ID(chain[0]), chain[len(chain)-1]
+	id := ca.ID(chain[0])
+	root := chain[len(chain)-1]
 	if r := state.Root(ca.ID(root)); r != nil && r.retired {
 		return IssuerInfo{}, reason.New(reason.CANotUsable, "the root %s is retired", r.ID)
 	}

@@ -104,7 +104,8 @@ func Open(ctx context.Context, cfg Config) (*Set, error) {
 
 // seed records the configured issuer if it is new.
 func (s *Set) seed(ctx context.Context) error {
-	chain, root := s.cfg.Chain, s.cfg.Chain[len(s.cfg.Chain)-1]
+	chain := s.cfg.Chain
+	root := s.cfg.Chain[len(s.cfg.Chain)-1]
 	known, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM issuers WHERE id = $1`, ca.ID(chain[0])),
 		new(int))
 	if known || err != nil {
@@ -197,14 +198,16 @@ func (s *Set) refresh(ctx context.Context) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, now := s.State(), s.cfg.Now()
+	state := s.State()
+	now := s.cfg.Now()
 	stale := func(i *Issuer) bool { return i.Err != nil && !i.retired || i.Started(now) != i.Started(state.at) }
 	if state == nil || wallclock.Age(state.at, now) > time.Minute || !reflect.DeepEqual(issuers, s.issuers) ||
 		!reflect.DeepEqual(roots, s.roots) || slices.ContainsFunc(state.Issuers, stale) {
 		if state, err = s.build(issuers, roots, now); err != nil {
 			return nil, fmt.Errorf("reading the issuers: %w", err)
 		}
-		s.issuers, s.roots = issuers, roots
+		s.issuers = issuers
+		s.roots = roots
 		s.state.Store(state)
 	}
 	return state, s.report(ctx, state, now)
@@ -228,7 +231,8 @@ func (s *Set) report(ctx context.Context, state *State, now time.Time) error {
 		if t.Change(`INSERT INTO issuer_instances (name, seen, signs, open_keys) VALUES ($1, $2, $3, $4)
 			ON CONFLICT (name) DO UPDATE SET seen = $2, signs = $3, open_keys = $4`,
 			own.name, now.UnixMilli(), own.signs, own.openKeys) {
-			s.reported, s.reportedAt = own, now
+			s.reported = own
+			s.reportedAt = now
 		}
 		return nil
 	})
@@ -276,7 +280,8 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 	})
 	for _, row := range issuers {
 		i := &Issuer{issuerRow: row}
-		if i.Chain, _ = x509.ParseCertificates(row.chain); len(i.Chain) == 0 || state.Root(i.rootID()) == nil {
+		i.Chain, _ = x509.ParseCertificates(row.chain)
+		if len(i.Chain) == 0 || state.Root(i.rootID()) == nil {
 			return nil, errors.New("a chain in the database is damaged")
 		}
 		if i.Chain[0], err = ca.ParseIssuer(i.Chain[0].Raw); err != nil { // crypto/x509 signs no CRL without keyUsage.
@@ -292,7 +297,8 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 	if len(issuers) == 0 {
 		return nil, errors.New("the database has none; restart the service")
 	}
-	if state.derive(); state.CAs.Default == nil {
+	state.derive()
+	if state.CAs.Default == nil {
 		chain := state.Issuers[0].Chain
 		if state.CAs.Default, err = s.cfg.NewAuthority(chain, noKey{chain[0].PublicKey}); err != nil {
 			return nil, err
@@ -309,7 +315,8 @@ const reopenInterval = 30 * time.Second
 // issuer is added again, because a token locks itself after a few wrong PINs. The exception is a module or an agent
 // that was only away.
 func (s *Set) open(i *Issuer) {
-	name, before := i.keyName, new(Issuer)
+	name := i.keyName
+	before := new(Issuer)
 	if i.Chain[0].Equal(s.cfg.Chain[0]) {
 		name = s.cfg.Key
 	}
@@ -318,7 +325,9 @@ func (s *Set) open(i *Issuer) {
 	}
 	due := errors.Is(before.Err, keystore.ErrUnavailable) && !i.retired && time.Since(before.tried) > reopenInterval
 	if before.Authority != nil || before.Err != nil && !due && before.added == i.added && keystore.IsURI(name) {
-		i.Key, i.Authority, i.Err = before.Key, before.Authority, before.Err
+		i.Key = before.Key
+		i.Authority = before.Authority
+		i.Err = before.Err
 		i.tried = before.tried
 		return
 	}
@@ -327,7 +336,8 @@ func (s *Set) open(i *Issuer) {
 	if err == nil {
 		i.Authority, err = s.cfg.NewAuthority(i.Chain, key)
 	}
-	if i.Err = err; err == nil {
+	i.Err = err
+	if err == nil {
 		i.Key = key
 	} else if !i.retired && (before.Err == nil || before.Err.Error() != err.Error()) {
 		s.cfg.Logger.Warn("cannot open an issuer's key", "issuer", i.ID, "error", err)

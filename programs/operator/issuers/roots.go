@@ -97,9 +97,11 @@ func (s *Set) install(ctx context.Context, in RootMaterial) (page admin.Page[Roo
 			t.Change(`UPDATE roots SET old_with_new = $2 WHERE id = $1`, next.ID, next.oldWithNew.Raw)
 		}
 		for n, r := range changed {
-			where, args := `crl IS NULL`, []any{r.ID, in.CRLs[n]}
+			where := `crl IS NULL`
+			args := []any{r.ID, in.CRLs[n]}
 			if r.CRL != nil {
-				where, args = `crl = $3`, append(args, r.CRL.Raw)
+				where = `crl = $3`
+				args = append(args, r.CRL.Raw)
 			}
 			if rows, err := t.Exec(`UPDATE roots SET crl = $2 WHERE id = $1 AND `+where, args...); rows == 0 {
 				return cmp.Or[error](err,

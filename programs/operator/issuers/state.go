@@ -159,14 +159,16 @@ func (s *State) derive() {
 		i.revoked = i.revoked || s.stolen(i.Chain[0])
 	}
 	usable := func(i *Issuer) bool { return i.Used() && i.Authority != nil && i.current(s.at) }
-	if s.Signer = find(s.Issuers, usable); s.Signer != nil {
+	s.Signer = find(s.Issuers, usable)
+	if s.Signer != nil {
 		s.CAs.Default = s.Signer.Authority
 		_, reached := s.reach(s.Signer)
 		s.Unlinked = slices.DeleteFunc(slices.Clone(s.Issuers), func(i *Issuer) bool {
 			return !usable(i) || slices.Contains(reached, i.rootID())
 		})
 	}
-	s.CAs.Chains, s.CAs.Cross = map[ledger.Hash][]*x509.Certificate{}, map[ledger.Hash][]*x509.Certificate{}
+	s.CAs.Chains = map[ledger.Hash][]*x509.Certificate{}
+	s.CAs.Cross = map[ledger.Hash][]*x509.Certificate{}
 	for _, i := range s.Issuers {
 		hash := ledger.Sum(i.Chain[0].Raw)
 		s.CAs.Chains[hash] = i.Chain
@@ -180,7 +182,8 @@ func (s *State) derive() {
 // reach returns the ids of the current roots under which an issuer verifies, and the cross-certificates that this
 // takes.
 func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
-	roots, paths := []string{i.rootID()}, [][]*x509.Certificate{i.Chain}
+	roots = []string{i.rootID()}
+	paths := [][]*x509.Certificate{i.Chain}
 	for n := 0; n < len(roots); n++ {
 		step := func(link *x509.Certificate, to *Root) {
 			if link == nil || to == nil || to.retired || !to.endorsed || slices.Contains(roots, to.ID) {
@@ -189,7 +192,9 @@ func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
 			path := slices.Concat(paths[n][:len(paths[n])-1], []*x509.Certificate{link, to.Certificate})
 			if !authority.Lists(to.CRL, link.SerialNumber) &&
 				authority.CheckChain(path, i.Chain[0].PublicKey, s.at) == nil {
-				cross, roots, paths = append(cross, link), append(roots, to.ID), append(paths, path)
+				cross = append(cross, link)
+				roots = append(roots, to.ID)
+				paths = append(paths, path)
 			}
 		}
 		from := s.Root(roots[n])

@@ -139,7 +139,8 @@ func (a api) mount(env *component.Env) {
 
 // Resolve returns the DID of the person that a Request names, and makes it the request's target.
 func Resolve(ctx context.Context, service *person.Service, subject string) (did string, err error) {
-	if did = subject; strings.HasPrefix(subject, "did:") {
+	did = subject
+	if strings.HasPrefix(subject, "did:") {
 		_, err = login.PersonID(subject)
 	} else {
 		did, err = service.Find(ctx, subject)
@@ -200,7 +201,8 @@ func (a api) view(ctx context.Context, did string) (*View, error) {
 		return view, cmp.Or(err1, err2)
 	}
 	if _, err = a.numbers.CheckOwn(ctx, did, p.Phone); numbers.Refused(err) {
-		view.Unverified, err = err.Error(), nil
+		view.Unverified = err.Error()
+		err = nil
 	}
 	return view, cmp.Or(err, err1, err2)
 }

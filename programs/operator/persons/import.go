@@ -18,7 +18,8 @@ func Import(
 ) error {
 	for b, done := new(importBatch), false; !done; {
 		row, err := next()
-		if done = err == io.EOF; err != nil && !done {
+		done = err == io.EOF
+		if err != nil && !done {
 			return err
 		}
 		if done || !b.add(row) {
@@ -56,7 +57,8 @@ func (b *importBatch) add(row person.Row) bool {
 		b.enrolled = map[string]bool{}
 	}
 	var encoded []byte
-	if b.rows = append(b.rows, row); row.Err == nil && row.Change != nil {
+	b.rows = append(b.rows, row)
+	if row.Err == nil && row.Change != nil {
 		b.update.Changes = append(b.update.Changes, *row.Change)
 		encoded, _ = json.Marshal(row.Change)
 	} else if row.Err == nil {
@@ -80,9 +82,11 @@ func (b *importBatch) send(ctx context.Context, c *admin.Client, report func(per
 	for _, row := range b.rows {
 		result := Refusal(row.Err)
 		if row.Err == nil && row.Change != nil {
-			result, changed = changed[0], changed[1:]
+			result = changed[0]
+			changed = changed[1:]
 		} else if row.Err == nil {
-			result, enrolled = enrolled[0], enrolled[1:]
+			result = enrolled[0]
+			enrolled = enrolled[1:]
 		}
 		report(row, result)
 	}

@@ -81,7 +81,8 @@ func (c *Component) Mount(ctx context.Context, env *component.Env) error {
 		return err
 	}
 	env.Go(service.Run)
-	c.Service, c.Ledger = service, ledger
+	c.Service = service
+	c.Ledger = ledger
 	c.mountNumbers(env)
 	api{service, c.Numbers}.mount(env)
 	return nil

@@ -155,7 +155,8 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		if err != nil {
 			return err
 		}
-		self.Settings, self.Provider = s, provider
+		self.Settings = s
+		self.Provider = provider
 		env.Go(provider.Run)
 		env.Check(Name, dir.check)
 		env.Expires(provider.Expiries)
@@ -209,7 +210,8 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 	add(api, on, persons.Route(PortingLinkPath, "person.porting-link",
 		"Create or revoke a link with which a person ports with a passkey.", false),
 		func(ctx context.Context, a Arrival) (*oidc.PasskeyLink, error) {
-			if admin.Target(ctx, "", fmt.Sprint("revoke=", a.Revoke)); a.Revoke {
+			admin.Target(ctx, "", fmt.Sprint("revoke=", a.Revoke))
+			if a.Revoke {
 				return new(oidc.PasskeyLink), provider.RevokePortingLink(ctx, a.Phone)
 			}
 			return provider.NewPortingLink(ctx, a.Phone, a.From)

@@ -75,7 +75,8 @@ func overview(r *ui.Request, topics []topic) error {
 		s := r.Add(t.title, "")
 		s.Note = r.T(t.question)
 		link := view.Text(r.T("Open")).To("/" + t.contract)
-		if link.Class = ui.Primary; !t.in(contracts) {
+		link.Class = ui.Primary
+		if !t.in(contracts) {
 			link = view.Text(r.T("How to begin")).To(link.Link)
 			r.Fact(s, "Status", r.Status("not deployed"))
 		}
@@ -91,7 +92,8 @@ func (t topic) ifDeployed(build page) page {
 		if err != nil {
 			return err
 		}
-		if r.Title = r.T(t.title); t.in(contracts) {
+		r.Title = r.T(t.title)
+		if t.in(contracts) {
 			return build(r)
 		}
 		r.Badge, r.Lead = r.Status("not deployed"), r.T(t.question)

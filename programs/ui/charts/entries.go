@@ -18,7 +18,8 @@ const (
 // showEntries makes a page of the calls that wrote some keys of a contract, or only of those with certain commands. It
 // verifies each write and each call.
 func showEntries(r *ui.Request, subject, contract string, keys []string, commands ...string) (*view.Section, error) {
-	r.Kind, r.Title = r.T("Log entries"), view.Clean(subject)
+	r.Kind = r.T("Log entries")
+	r.Title = view.Clean(subject)
 	r.Lead = r.T("This computer has verified that a quorum of the members cosigned each of these entries.")
 	s := r.Table("Calls", "", "Event", "Log index", "Block time", "Arguments")
 	first := ""
@@ -33,7 +34,8 @@ func showEntries(r *ui.Request, subject, contract string, keys []string, command
 		for _, e := range slices.Backward(calls) {
 			if c := e.Call; len(commands) == 0 || slices.Contains(commands, c.Command) {
 				what := view.Text(r.T("%s called %s.%s", c.Submitter, c.Contract, c.Command))
-				what.Command, first = view.Clean(key), cmp.Or(first, key)
+				what.Command = view.Clean(key)
+				first = cmp.Or(first, key)
 				s.Row(what, view.Number(e.LogIndex), view.Timestamp(c.Time), arguments(c))
 			}
 		}
@@ -55,7 +57,8 @@ func callsOf(r *ui.Request, contract, key string) (calls []wire.Event, _ error) 
 		if err != nil || e.Call == nil {
 			return nil, cmp.Or(err, fmt.Errorf("entry %d is not a call", write.Write.Call))
 		}
-		if calls = append(calls, e); len(calls) == maxWrites {
+		calls = append(calls, e)
+		if len(calls) == maxWrites {
 			break
 		}
 	}

@@ -52,7 +52,8 @@ func faultRates(r *ui.Request) error {
 		{"model", "Fault rate by model"}, {"type", "Fault rate by type"}, {"vendor", "Fault rate by vendor"}} {
 		rateBars(r, r.Add(card[1], "half"), rates, card[0])
 	}
-	s, open := r.Table("Open faults", "half", "Asset", "Opened"), total.Open()
+	s := r.Table("Open faults", "half", "Asset", "Opened")
+	open := total.Open()
 	s.Empty = r.T("No fault is open.")
 	for _, f := range open[:min(len(open), shortList)] {
 		s.Row(view.Text(f.Asset), timestamp(f.Opened).To(
@@ -71,7 +72,8 @@ func batchAlerts(r *ui.Request, rates equipment.Rates) {
 	s.Note = r.T("Each batch is tested against the rest of its model. Batches compared: %d.", rates.Compared)
 	s.Empty = r.T("No batch stands out.")
 	for _, a := range rates.Alerts {
-		link, p := groupLink("batch", a.Batch, "faults"), strconv.FormatFloat(a.P, 'f', 4, 64)
+		link := groupLink("batch", a.Batch, "faults")
+		p := strconv.FormatFloat(a.P, 'f', 4, 64)
 		if a.P < 0.0001 {
 			p = "< 0.0001"
 		}
@@ -113,7 +115,9 @@ func equipmentEntries(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	rates, by, name := fleet.Rates(r.Now), r.Params.Get("by"), r.Params.Get("name")
+	rates := fleet.Rates(r.Now)
+	by := r.Params.Get("by")
+	name := r.Params.Get("name")
 	g := rates.Total
 	if i := slices.IndexFunc(rates.By[by], func(g *equipment.Group) bool { return g.Name == name }); i >= 0 {
 		g = rates.By[by][i]

@@ -56,7 +56,8 @@ func roamingMonths(r *ui.Request) error {
 	r.Lead = r.T("Choose a month to see its amounts, and where the two operators' reports differ.")
 	side := sideOf(r)
 	if side.Party == "" {
-		side.Party, side.Partner = pairs[0][0], pairs[0][1]
+		side.Party = pairs[0][0]
+		side.Partner = pairs[0][1]
 	}
 	s := r.Table("", "", "Month", "Status", "Creditor", "Since")
 	s.Title, s.Empty = view.Clean(r.T("%s and %s", side.Party, side.Partner)), r.T("No month has a report yet.")
@@ -91,10 +92,12 @@ func roamingMonth(r *ui.Request, keys sealedvalue.Keyring) error {
 	if len(m.Reports) == 0 {
 		return reason.New(reason.NotFound, "%q and %q have no report for %s", side.Party, side.Partner, side.Month)
 	}
-	r.Kind, r.Title = view.Clean(r.T("%s and %s", side.Party, side.Partner)), side.Month
+	r.Kind = view.Clean(r.T("%s and %s", side.Party, side.Partner))
+	r.Title = side.Month
 	r.Badge = monthState(r, m)
 	var review roaming.Review
-	if side.Keys = keys; keys != "" {
+	side.Keys = keys
+	if keys != "" {
 		review, err = side.Review(r.Context(), m)
 	}
 	if code, _ := reason.CodeOf(err); keys == "" || code == reason.NotARecipient {
@@ -110,7 +113,8 @@ func roamingMonth(r *ui.Request, keys sealedvalue.Keyring) error {
 	if review.Differences != nil {
 		differences(r, side, review.Differences)
 	}
-	s, entries := r.Add("Public record", ""), monthLink("entries", side, "")
+	s := r.Add("Public record", "")
+	entries := monthLink("entries", side, "")
 	for _, operator := range []string{side.Party, side.Partner} {
 		cell := view.Text(r.T("missing"))
 		if digest := m.Reports[operator]; digest != nil {
@@ -143,7 +147,8 @@ func decimal(number string) string {
 
 // amounts shows the offered result, whose inbound usage is in the settler's network.
 func amounts(r *ui.Request, side roaming.Side, m roaming.Status, result *roaming.Result) {
-	link, other := monthLink("entries", side, ""), side.Party
+	link := monthLink("entries", side, "")
+	other := side.Party
 	if other == m.Settler {
 		other = side.Partner
 	}
@@ -190,7 +195,8 @@ func differences(r *ui.Request, side roaming.Side, all []roaming.Difference) {
 		s.Note = r.T("The reports agree within 1% on every service.")
 	}
 	for _, d := range onePage(r, s, all) {
-		visited, home := side.Party, side.Partner
+		visited := side.Party
+		home := side.Partner
 		if d.Direction != "inbound" {
 			visited, home = home, visited
 		}

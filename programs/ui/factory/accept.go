@@ -79,7 +79,8 @@ func offerSigned(r *ui.Request, result *ui.Result) error {
 	if err != nil {
 		return err
 	}
-	if r.Fact(s, "Recipient", view.Text(summary.To)); len(summary.Missing) > 0 {
+	r.Fact(s, "Recipient", view.Text(summary.To))
+	if len(summary.Missing) > 0 {
 		result.Partly = r.T("Signed, but not accepted yet")
 		r.Add("Next step", "").Note = r.T(passOn)
 	} else {

@@ -60,7 +60,8 @@ func withDevice(build func(*ui.Request, *device) error) func(*ui.Request) error 
 			}
 		}
 		d.publication = d.History.Certificates[current].Publication
-		if d.status = index.Status(d.Certificates[current].Status.String()); d.Retired {
+		d.status = index.Status(d.Certificates[current].Status.String())
+		if d.Retired {
 			d.status = index.Retired
 		} else if d.certificate != nil {
 			d.status = d.status.At(r.Now.Unix(), d.certificate.NotAfter)
@@ -86,7 +87,8 @@ func (d *device) describe(r *ui.Request, s *view.Section) {
 func devicePage(r *ui.Request, d *device) error {
 	r.Kind, r.Title, r.Badge = r.T("Device"), view.Clean(d.serial), r.Status(string(d.status))
 	if err := d.Fresh(r.Now, wire.MaxAge); err != nil {
-		r.Badge, r.Problem = r.Status("warning"), view.Clean(cli.Message(err))
+		r.Badge = r.Status("warning")
+		r.Problem = view.Clean(cli.Message(err))
 	}
 	if d.status == index.Good && !d.Foreign() && len(of(adminKeys(r.Access), d.holder())) > 0 {
 		r.Button("Transfer", d.path("transfer"), "")

@@ -63,7 +63,8 @@ func devicesPage(r *ui.Request) error {
 	if err := r.Read(&list, command, q.serial...); err != nil {
 		return err
 	}
-	if r.Lead = r.T("In order of serial."); list.Total != index.Uncounted {
+	r.Lead = r.T("In order of serial.")
+	if list.Total != index.Uncounted {
 		r.Lead = r.T("Matching devices: %s. The newest come first.", view.Number(list.Total).Text)
 	}
 	r.Button("Export the list", q.link("/devices/export"), "")

@@ -64,7 +64,8 @@ func signersField(keys []ui.Key) ui.Field {
 			ticked = append(ticked, k.Path)
 		}
 	}
-	if f.Kind = ui.Choices; len(ticked) > 0 {
+	f.Kind = ui.Choices
+	if len(ticked) > 0 {
 		f.Value = strings.Join(ticked, "\n")
 	}
 	f.Reasons = []reason.Code{reason.NotAuthorised}
@@ -74,7 +75,8 @@ func signersField(keys []ui.Key) ui.Field {
 // approvalFields returns the fields of an action that the admins of one organisation sign. If this computer has too
 // few of their keys, the command always writes an offer file with the given name.
 func approvalFields(keys []ui.Key, offerFile string) []ui.Field {
-	signers, offer := signersField(keys), ui.Field{Name: "offer", Kind: ui.Output, File: offerFile}
+	signers := signersField(keys)
+	offer := ui.Field{Name: "offer", Kind: ui.Output, File: offerFile}
 	switch needed := keys[0].Organisation.AdminM; {
 	case needed == 1:
 		return []ui.Field{signers}

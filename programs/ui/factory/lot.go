@@ -34,12 +34,15 @@ type lot struct {
 
 // addFile adds what a batch file says. The vendor that the ledger names takes precedence.
 func (l *lot) addFile(f batchFile) {
-	if l.files, l.lineKey = f.stem, f.LineKey; l.Vendor == "" {
+	l.files = f.stem
+	l.lineKey = f.LineKey
+	if l.Vendor == "" {
 		l.Vendor = f.Organisation
 	}
 	_ = f.read(batchSuffix, func(file *os.File) error { // A command reports a damaged file.
 		size, err := batch.Measure(file)
-		l.items, l.slices = size.Items, size.Slices
+		l.items = size.Items
+		l.slices = size.Slices
 		return err
 	})
 }
@@ -50,7 +53,8 @@ func readLot(r *ui.Request, id ledger.BatchID, files []batchFile) (*lot, error) 
 	l := &lot{InventoryBatch: console.InventoryBatch{Batch: id.String()}}
 	var list console.Inventory
 	err := r.Read(&list, l.listCommand())
-	if l.caveat = lag(r, &list); err != nil {
+	l.caveat = lag(r, &list)
+	if err != nil {
 		l.caveat = view.Clean(cli.Message(err))
 	} else if len(list.Batches) > 0 {
 		l.InventoryBatch = list.Batches[0]
@@ -70,7 +74,8 @@ func readLot(r *ui.Request, id ledger.BatchID, files []batchFile) (*lot, error) 
 		return nil, reason.New(reason.NotFound, "neither the ledger nor %s has the batch %s", folder(r), id)
 	}
 	_, err = get.Into(record.KindOrg, known.Owner[:], &owner)
-	l.Vendor, l.revoked = owner.Name, len(known.BulkRevocations) > 0
+	l.Vendor = owner.Name
+	l.revoked = len(known.BulkRevocations) > 0
 	return l, err
 }
 
@@ -172,7 +177,8 @@ func (l *lot) pin(r *ui.Request, command ...string) (a ui.Action, _ error) {
 
 func lotPage(r *ui.Request, l *lot) error {
 	r.Kind, r.Title, r.Badge = r.T("Batch"), l.name().Text, l.status(r)
-	r.Lead, r.Refresh = l.caveat, true
+	r.Lead = l.caveat
+	r.Refresh = true
 	lotButtons(r, l)
 	if l.files != "" {
 		r.Figure("In the batch file", view.Number(l.items))
@@ -197,9 +203,11 @@ func lotPage(r *ui.Request, l *lot) error {
 }
 
 func lotButtons(r *ui.Request, l *lot) {
-	publish, refused := ui.Primary, ""
+	publish := ui.Primary
+	refused := ""
 	if l.files.has(reportSuffix) && !l.unanswered() { // The rest was refused.
-		publish, refused = "", ui.Primary
+		publish = ""
+		refused = ui.Primary
 	}
 	if canSubmit := l.files != "" && !l.revoked && len(l.uploaders(r)) > 0; canSubmit && l.incomplete() {
 		r.Button("Publish", l.path("publish"), publish)

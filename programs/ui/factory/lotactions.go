@@ -45,7 +45,8 @@ func (l *lot) submission(r *ui.Request, flags ...string) (ui.Action, error) {
 	signer.Value = keys[0].Path
 	if keys[0].Countersigned(&keys[0].Organisation.Org) {
 		signer = signersField(append(keys[:1], of(adminKeys(r.Access), l.Vendor)...))
-		signer.Value, signer.Help = signer.Value+"\n"+keys[0].Path, "The line key is revoked, so the admins sign too."
+		signer.Value = signer.Value + "\n" + keys[0].Path
+		signer.Help = "The line key is revoked, so the admins sign too."
 	}
 	l.describe(r)
 	a.Fields = []ui.Field{signer, {
@@ -73,7 +74,8 @@ func publishPage(r *ui.Request, l *lot) error {
 			r.Fact(s, "Receipts", view.Mono(summary.File))
 			s.Links = []view.Cell{l.receiptsLink(r)}
 		}
-		if s.Links = append(s.Links, l.back(r)); summary.Refused > len(summary.Refusals) {
+		s.Links = append(s.Links, l.back(r))
+		if summary.Refused > len(summary.Refusals) {
 			s.Links = append(s.Links, link(r, "All refused devices", l.path("refused"), ""))
 		}
 		return nil
@@ -89,7 +91,8 @@ func checkPage(r *ui.Request, l *lot) error {
 	}
 	r.Title = r.T("Check without publishing")
 	r.Lead = r.T("A node checks the names, the rules and the quotas, and says what it would refuse.")
-	a.Fields, a.Submit = append(a.Fields, reportField()), "Check"
+	a.Fields = append(a.Fields, reportField())
+	a.Submit = "Check"
 	a.Done = func(r *ui.Request, result *ui.Result) error {
 		_, _, err := showSummary(r, result)
 		return err

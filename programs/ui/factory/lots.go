@@ -74,7 +74,8 @@ func nextPage(r *ui.Request, s *view.Section, list *console.Inventory) {
 // partyForm returns a search by vendor and holder.
 func partyForm(r *ui.Request, action string) (*view.Form, error) {
 	all, err := organisations(r)
-	vendors, holders := all.options(r, "All", mayPublish), all.options(r, "All", mayHold)
+	vendors := all.options(r, "All", mayPublish)
+	holders := all.options(r, "All", mayHold)
 	return &view.Form{Action: action, Submit: r.T("Search"), Fields: []view.Field{
 		{Name: "vendor", Label: r.T("Vendor"), Value: r.Params.Get("vendor"), Options: vendors},
 		{Name: "holder", Label: r.T("Holder"), Value: r.Params.Get("holder"), Options: holders},
@@ -118,7 +119,8 @@ func tasks(r *ui.Request) (all []ui.Task, _ error) {
 	}
 	for _, f := range files[:min(len(files), maxTaskFiles)] {
 		local := new(lot)
-		if local.addFile(f); !local.unanswered() {
+		local.addFile(f)
+		if !local.unanswered() {
 			continue
 		}
 		l, err := readLot(r, f.ID, files)

@@ -65,7 +65,8 @@ func overview(r *ui.Request) error {
 	p.identity()
 	p.expiries(service, nodes)
 	p.quotas(slices.Concat(service.Quotas, nodes.quotas))
-	r.Kind, r.Refresh = r.T("Overview"), true
+	r.Kind = r.T("Overview")
+	r.Refresh = true
 	r.Title = r.T(map[string]string{
 		"good": "All is well", "warn": "Something needs attention", "bad": "Something is wrong",
 	}[p.tone])
@@ -83,7 +84,8 @@ func (p *page) status(status string) view.Cell {
 
 // ifEmpty sets what a table says if it has no rows.
 func (p *page) ifEmpty(s *view.Section, text string, args ...any) {
-	if s.Empty = p.T(text, args...); !p.complete {
+	s.Empty = p.T(text, args...)
+	if !p.complete {
 		s.Empty = p.T("This is not known at the moment.")
 	}
 }
@@ -107,7 +109,8 @@ func (p *page) tasks() {
 		}
 	}
 	if err != nil && p.complete {
-		s.Note, s.Empty = view.Clean(cli.Message(err)), ""
+		s.Note = view.Clean(cli.Message(err))
+		s.Empty = ""
 		p.status("warning")
 	}
 }
@@ -196,7 +199,8 @@ func (p *page) expiries(service serviceState, nodes ledgerState) {
 	all := slices.Concat(service.Expiries, nodes.expiries)
 	slices.SortStableFunc(all, func(a, b daemon.Expiry) int { return a.At.Compare(b.At) })
 	for _, e := range all {
-		left, when := e.At.Sub(p.Now), view.Date(e.At)
+		left := e.At.Sub(p.Now)
+		when := view.Date(e.At)
 		switch {
 		case !e.Due(p.Now):
 			continue
@@ -211,7 +215,8 @@ func (p *page) expiries(service serviceState, nodes ledgerState) {
 
 // certificates adds one row for all issued certificates that nobody has renewed, with the first expiry.
 func (p *page) certificates(s *view.Section, u operator.Unrenewed) {
-	what, when := view.Text(p.T("Certificates that nobody has renewed: %d", u.Count)), view.Date(u.First)
+	what := view.Text(p.T("Certificates that nobody has renewed: %d", u.Count))
+	when := view.Date(u.First)
 	if u.Count == operator.MaxUnrenewed {
 		what = what.Noting(p.T("or more"))
 	}

@@ -58,11 +58,13 @@ func readLedger(ctx context.Context, a *ui.Access, now time.Time) (s ledgerState
 	if err != nil {
 		return ledgerState{err: err}
 	}
-	s.size, s.cosigned = checkpoint.Size, time.Unix(int64(checkpoint.Time), 0)
+	s.size = checkpoint.Size
+	s.cosigned = time.Unix(int64(checkpoint.Time), 0)
 	if s.reachability, err = a.Ledger.Reachability(ctx); !errors.Is(err, ledger.ErrNotFound) {
 		s.err = err
 	}
-	get, names := record.GetterOf(ctx, a.Ledger), map[ledger.OrgID]string{}
+	get := record.GetterOf(ctx, a.Ledger)
+	names := map[ledger.OrgID]string{}
 	for _, k := range a.Keys {
 		if org := k.Organisation; names[org.ID] == "" {
 			names[org.ID] = org.Name

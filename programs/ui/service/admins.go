@@ -78,7 +78,8 @@ func readAdmin(r *ui.Request, name string) (admin.Admin, error) {
 
 func showAdmin(r *ui.Request, a admin.Admin) error {
 	path := itemPath(adminsPath, a.Name)
-	r.Kind, r.Title = r.T("Admin"), view.Clean(a.Name)
+	r.Kind = r.T("Admin")
+	r.Title = view.Clean(a.Name)
 	if r.Has(admin.RoleAudit) {
 		r.Button("What they did", ui.Link(auditPath, "actor", audittrail.Admins+a.Name), "")
 	}
@@ -171,8 +172,10 @@ func rotateAdmin(r *ui.Request, a admin.Admin) error {
 		heading(r, a.Name, "Replace the admin file", "Your own admin file on this computer gets the new token.")
 	} else {
 		heading(r, a.Name, "Replace the admin file", "Do this if their file is lost or has leaked.")
-		action.Arguments, action.Fields = []string{a.Name}, []ui.Field{{Name: "out", Kind: ui.Output, File: adminFile}}
-		action.Secret, action.Done = true, result(handOver)
+		action.Arguments = []string{a.Name}
+		action.Fields = []ui.Field{{Name: "out", Kind: ui.Output, File: adminFile}}
+		action.Secret = true
+		action.Done = result(handOver)
 	}
 	r.Form("", action)
 	return nil

@@ -79,7 +79,8 @@ func auditField(name, value string) view.Cell {
 	kind, _, _ := strings.Cut(cell.Text, ":")
 	id := cell.Text[strings.LastIndex(cell.Text, ":")+1:]
 	if len(id) > 16 && strings.Trim(id, "0123456789abcdef") == "" {
-		cell.Hint, cell.Text = cell.Text, kind+":"+view.ShortID(id).Text
+		cell.Hint = cell.Text
+		cell.Text = kind + ":" + view.ShortID(id).Text
 	}
 	return cell
 }

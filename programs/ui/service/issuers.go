@@ -44,7 +44,8 @@ func listIssuers(r *ui.Request) error {
 
 	roots, err := all[issuers.RootInfo](r, "/admin/roots/list")
 	for _, root := range roots {
-		s, state := r.Add("Root", ""), "active"
+		s := r.Add("Root", "")
+		state := "active"
 		if root.Retired {
 			state = "retired"
 		} else if r.Now.After(root.NotAfter) {

@@ -142,7 +142,8 @@ type filter struct {
 func filterOf(r *ui.Request, names []string, switches ...string) filter {
 	f := filter{values: map[string]string{}}
 	for _, name := range slices.Concat(names, switches) {
-		switch f.values[name] = strings.TrimSpace(r.Params.Get(name)); {
+		f.values[name] = strings.TrimSpace(r.Params.Get(name))
+		switch {
 		case f.values[name] == "":
 		case slices.Contains(switches, name):
 			f.flags = append(f.flags, "--"+name)
@@ -206,7 +207,8 @@ func tabs(r *ui.Request, s *view.Section, path string, pairs ...string) {
 
 // empty sets what a list shows without rows. hint is for a list that has no filter.
 func (f filter) empty(r *ui.Request, s *view.Section, hint string) {
-	if s.Empty = r.T("Nothing matches."); len(f.flags) == 0 && r.Params.Get("after") == "" {
+	s.Empty = r.T("Nothing matches.")
+	if len(f.flags) == 0 && r.Params.Get("after") == "" {
 		s.Empty = r.T(hint)
 	}
 }

@@ -94,14 +94,16 @@ func enrolSubscriber(r *ui.Request) error {
 	if r.Params.Get("with") == "" {
 		// After a failure, the page opens on the number, and the form reports the cause.
 		steps, _ := admin.Post[operator.FirstSteps](r.Context(), r.Service, operator.FirstStepsPath, nil)
-		if r.Params.Set("with", "phone"); slices.Contains(steps.Missing, component.FirstRange) {
+		r.Params.Set("with", "phone")
+		if slices.Contains(steps.Missing, component.FirstRange) {
 			r.Params.Set("with", "id")
 		}
 	}
-	command, handle := words("person enrol --no-card"), numberField("phone", "Phone number")
+	command := words("person enrol --no-card")
+	handle := numberField("phone", "Phone number")
 	if r.Params.Get("with") == "id" {
-		command, handle = words("person enrol"),
-			ui.Field{Name: "id", Label: "ID", Help: "Your own ID for the person, such as a staff or customer number."}
+		command = words("person enrol")
+		handle = ui.Field{Name: "id", Label: "ID", Help: "Your own ID for the person, such as a staff or customer number."}
 	}
 	handle.Required = true
 	handle.Reasons = []reason.Code{reason.BadPersonData, reason.PhoneTaken, reason.ErasurePending}
@@ -110,7 +112,8 @@ func enrolSubscriber(r *ui.Request) error {
 		Fields:  []ui.Field{handle, {Name: "name", Label: "Full name"}, groupsField("group", "Groups"), claimsField()},
 		Submit:  "Enrol",
 		Done: result(func(r *ui.Request, enrolled persons.EnrolResult) {
-			s, path := r.Add("", ""), itemPath(subscribersPath, enrolled.DID)
+			s := r.Add("", "")
+			path := itemPath(subscribersPath, enrolled.DID)
 			if enrolled.Existing {
 				s.Note = r.T("This person was already enrolled.")
 			}
@@ -309,7 +312,8 @@ func removeKey(r *ui.Request, p *persons.View) error {
 		s.Note = r.T("This is the person's only key. They will need a passkey link.")
 	}
 	a := subscriberAction(r, p, "remove-key", "Remove")
-	a.Command, a.Danger = append(a.Command, "--id", k.ID()), true
+	a.Command = append(a.Command, "--id", k.ID())
+	a.Danger = true
 	a.Done = result(func(r *ui.Request, p *persons.View) {
 		r.Fact(r.Add("", ""), "Keys left", view.Number(len(p.Keys)))
 	})

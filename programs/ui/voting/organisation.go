@@ -95,7 +95,8 @@ func aboutOrganisation(r *ui.Request, org client.Organisation, build func(*organ
 		}
 	}
 	slices.Sort(o.namespaces)
-	r.Kind, r.Title = r.T("Organisation"), view.Clean(o.Name)
+	r.Kind = r.T("Organisation")
+	r.Title = view.Clean(o.Name)
 	return build(o)
 }
 
@@ -133,7 +134,8 @@ func (o *organisation) admins() *view.Section {
 	s := o.Table("Admin keys", "", "Name", "Key")
 	s.Note = o.T("Signatures that the organisation needs: %d of %d.", o.AdminM, len(o.AdminKeys))
 	for i, spki := range o.AdminKeys {
-		id, name := ledger.Sum(spki), view.Text(o.T("Admin %d", i+1))
+		id := ledger.Sum(spki)
+		name := view.Text(o.T("Admin %d", i+1))
 		if j := slices.IndexFunc(o.Request.Keys, func(k ui.Key) bool { return k.ID == id }); j >= 0 {
 			name = name.Noting(o.T("yours: %s", filepath.Base(o.Request.Keys[j].Path)))
 		}
@@ -146,7 +148,8 @@ func changeGrants(o *organisation) error {
 	if len(o.voters()) == 0 {
 		return reason.New(reason.AdminRoleMissing, "this needs a member's governance key")
 	}
-	if o.Lead = o.T("The change takes effect once you have signed it."); len(o.members.Members) > 1 {
+	o.Lead = o.T("The change takes effect once you have signed it.")
+	if len(o.members.Members) > 1 {
 		o.Lead = o.T("This proposes the change to the members, and gives it your vote.")
 	}
 	fields := []ui.Field{{

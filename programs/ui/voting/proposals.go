@@ -165,7 +165,8 @@ func listProposals(r *ui.Request) error {
 			break
 		}
 		status := badge(r, p.Status)
-		if before = p.Proposal.LogIndex; b.awaits(p) {
+		before = p.Proposal.LogIndex
+		if b.awaits(p) {
 			status.Note = r.T("waits for your vote")
 		}
 		s.Row(titleLink(r, p), status, approvals(r, p), b.proposer(p), view.Date(p.Proposal.Proposal.Time))
@@ -195,7 +196,8 @@ func readProposal(r *ui.Request) (p *proposal, err error) {
 		return nil, err
 	}
 	r.Kind, r.Title = r.T("Proposal %d", p.Proposal.LogIndex), r.ProposalTitle(p.Proposal.Proposal.Title)
-	if r.Badge = badge(r, p.Status); r.Title == "" {
+	r.Badge = badge(r, p.Status)
+	if r.Title == "" {
 		r.Title = r.Kind
 	}
 	if p.Fragile {
@@ -234,7 +236,9 @@ func showProposal(r *ui.Request) error {
 }
 
 func (p *proposal) summary() {
-	s, x, status := p.Add("Summary", "half"), p.Proposal.Proposal, p.Status
+	s := p.Add("Summary", "half")
+	x := p.Proposal.Proposal
+	status := p.Status
 	p.Fact(s, "Proposed by", p.proposer(p.ProposalPage))
 	p.Fact(s, "Proposed", view.Timestamp(x.Time))
 	p.Fact(s, "Approvals", approvals(p.Request, p.ProposalPage))
@@ -324,7 +328,8 @@ func (p *proposal) changes() error {
 		if !c.Before.Unverified {
 			continue
 		}
-		if s.Note = p.T("A node has reported the values before. The values after are verified."); c.Text != "" {
+		s.Note = p.T("A node has reported the values before. The values after are verified.")
+		if c.Text != "" {
 			p.Add("The whole new text", "").Code = view.Lines(c.Text)
 		}
 	}

@@ -121,7 +121,8 @@ func (o offerPage) signers() (s *view.Section, missing []ledger.Hash) {
 	for _, key := range o.report.Signers {
 		status := view.Cell{Text: o.T("signed"), Class: "badge good"}
 		if !key.Signed {
-			status, missing = view.Cell{Text: o.T("missing"), Class: "badge warn"}, append(missing, key.ID)
+			status = view.Cell{Text: o.T("missing"), Class: "badge warn"}
+			missing = append(missing, key.ID)
 		}
 		s.Row(view.Text(o.Detail("signer", key.Name).Text).Noting(view.ShortID(key.Key).Text), status)
 	}

@@ -30,7 +30,8 @@ func vote(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	c, digest := choices[i], cmp.Or(r.Params.Get("digest"), p.Proposal.Proposal.Digest)
+	c := choices[i]
+	digest := cmp.Or(r.Params.Get("digest"), p.Proposal.Proposal.Digest)
 	fields := []ui.Field{signerField(p.choosers(p.ProposalPage, c.verb))}
 	isRule := func(o wire.Operation) bool { return wire.ArgsOf[ledger.RuleChange](o) != nil }
 	if c.verb == "approve" && slices.ContainsFunc(p.Proposal.Proposal.Operations, isRule) {
@@ -61,7 +62,8 @@ func withdraw(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Lead, r.Badge = r.T("The proposal will not take effect, and its votes will be lost."), view.Cell{}
+	r.Lead = r.T("The proposal will not take effect, and its votes will be lost.")
+	r.Badge = view.Cell{}
 	if p.Candidate != nil && p.Candidate.Pending() {
 		r.Lead = view.Clean(r.T("%s will not become a member.", p.Candidate.Name))
 	}

@@ -105,7 +105,8 @@ func (e *Evidence) Score(recipient string) Score {
 	recovered := bits.OnesCount64(e.known)
 	agreeing := bits.OnesCount64(e.known &^ (e.value ^ e.scheme.fingerprint(recipient)))
 	// The chance is the sum of the two equal tails of the binomial distribution.
-	chance, term := 0.0, math.Ldexp(2, -recovered)
+	chance := 0.0
+	term := math.Ldexp(2, -recovered)
 	for k := recovered; k >= max(agreeing, recovered-agreeing); k-- {
 		chance += term
 		term *= float64(k) / float64(recovered-k+1)
@@ -130,7 +131,8 @@ func readLeak(r io.Reader, original *table) (*leakedTable, error) {
 	var own []int
 	for _, i := range original.key {
 		if j := t.index(original.titles[i]); j >= 0 && original.index(original.titles[i]) == i {
-			l.shared, own = append(l.shared, i), append(own, j)
+			l.shared = append(l.shared, i)
+			own = append(own, j)
 		}
 	}
 	if len(own) == 0 {

@@ -114,7 +114,8 @@ func (s Scheme) Mark(w io.Writer, original io.Reader, recipient string) error {
 	if err != nil {
 		return err
 	}
-	out, fingerprint := csv.NewWriter(w), s.fingerprint(recipient)
+	out := csv.NewWriter(w)
+	fingerprint := s.fingerprint(recipient)
 	if err := out.Write(t.titles); err != nil {
 		return err
 	}

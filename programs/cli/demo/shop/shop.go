@@ -84,7 +84,9 @@ func (s *shop) render(w http.ResponseWriter, status int, page string, data any) 
 
 // start sends the browser to the operator's sign-in page.
 func (s *shop) start(w http.ResponseWriter, r *http.Request) {
-	state, nonce, verifier := rand.Text(), rand.Text(), oauth2.GenerateVerifier()
+	state := rand.Text()
+	nonce := rand.Text()
+	verifier := oauth2.GenerateVerifier()
 	http.SetCookie(w, &http.Cookie{Name: attemptCookie, Value: state + ":" + nonce + ":" + verifier, Path: CallbackPath,
 		HttpOnly: true, SameSite: http.SameSiteLaxMode})
 	fresh := oauth2.SetAuthURLParam("prompt", "login") // One browser plays several customers.
