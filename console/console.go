@@ -152,11 +152,11 @@ func (c *console) run(w http.ResponseWriter, req *http.Request, build func(*requ
 	defer leave()
 	ctx, cancel := context.WithTimeout(req.Context(), maxRequestTime)
 	defer cancel()
-	r.ctx, r.read = ctx, newReader(ctx, c.Ledger, c.Index)
-	if err = r.readChannel(); err == nil {
-		err = build(r)
+	r.ctx = ctx
+	r.read = newReader(ctx, c.Ledger, c.Index)
+	if r.ok(r.readChannel()) {
+		r.ok(build(r))
 	}
-	r.ok(err)
 	if r.read.err != nil {
 		return r, r.refusal(r.read.err)
 	}
@@ -252,6 +252,7 @@ func (r *request) showRefusal(e *reason.Error) int {
 func policyFile(r *request) error {
 	p := r.members.PolicyUntil(r.read.channel.Log, 0)
 	p.SetValidity(r.now, ledger.PolicyLifetime)
-	r.media, r.body = "text/plain; charset=utf-8", p.Format()
+	r.media = "text/plain; charset=utf-8"
+	r.body = p.Format()
 	return nil
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"net/url"
 	"strconv"
 	"strings"
@@ -28,8 +27,8 @@ func (r *request) contractBadge(c *record.Contract) view.Cell {
 }
 
 func contractsPage(r *request) error {
-	r.Title, r.Lead = r.T("Contracts"),
-		r.T("Contracts are programs that the members have approved, and that every member runs.")
+	r.Title = r.T("Contracts")
+	r.Lead = r.T("Contracts are programs that the members have approved, and that every member runs.")
 	s := r.Table("", "", "Name", "Status", "Version", "Description")
 	listRecords(r, s, record.KindContract, "after", func(_ []byte, c *record.Contract) []view.Cell {
 		var summary string
@@ -65,7 +64,10 @@ func contractPage(r *request) error {
 	if err != nil {
 		return err
 	}
-	r.Kind, r.Title, r.Badge, r.Lead = r.T("Contract"), c.Name, r.contractBadge(c), paragraph(d.Doc)
+	r.Kind = r.T("Contract")
+	r.Title = c.Name
+	r.Badge = r.contractBadge(c)
+	r.Lead = paragraph(d.Doc)
 	s := r.Add("Deployment", "")
 	r.Fact(s, "Version", view.Number(c.Version))
 	r.Fact(s, "Log index", r.entryLink(c.LogIndex))
@@ -90,8 +92,11 @@ func contractPage(r *request) error {
 	}
 	r.callTable(c.Name)
 	source, err := record.ReadSource(r.read.get, c.Parts)
+	if err != nil {
+		return err
+	}
 	r.Add("Source", "numbered").Code = view.Lines(string(source))
-	return err
+	return nil
 }
 
 func (r *request) callTable(name string) {
@@ -151,20 +156,23 @@ func queryPage(r *request) error {
 	r.queryForm(c.Name, q, "")
 	r.Sections[0].Links = []view.Cell{view.Text(r.T("Back to the contract")).To(r.path.contract(c.Name))}
 	result, next, err := r.runQuery(c.Name, q)
-	if _, refused := reason.CodeOf(err); refused && r.ctx.Err() == nil {
+	if err != nil && r.ctx.Err() != nil {
+		return r.ctx.Err()
+	}
+	if _, refused := reason.CodeOf(err); refused {
 		r.Problem = view.Clean(err.Error())
 		return nil
 	}
 	if err != nil {
-		return cmp.Or(r.ctx.Err(), err)
+		return err
 	}
 	encoded, err := contract.EncodedToJSON(result)
 	if err != nil {
 		return err
 	}
 	s := r.Add("Result", "")
-	s.Note, s.Code = r.T("This node ran the query. The result has no proof."),
-		view.Lines(r.formatJSON(r.decodeJSON(encoded), "  "))
+	s.Note = r.T("This node ran the query. The result has no proof.")
+	s.Code = view.Lines(r.formatJSON(r.decodeJSON(encoded), "  "))
 	if next != "" {
 		r.more(s, "after", next)
 	}
@@ -178,11 +186,11 @@ func (r *request) runQuery(name string, q *contract.Function) (result []byte, ne
 			words = append(words, a.Name+"="+value)
 		}
 	}
-	var encoded []byte
 	arguments, err := contract.ParseWords(words, q.Arguments)
-	if err == nil {
-		encoded, err = contract.EncodeValue(arguments)
+	if err != nil {
+		return nil, "", reason.New(reason.BadArguments, "%v", err)
 	}
+	encoded, err := contract.EncodeValue(arguments)
 	if err != nil {
 		return nil, "", reason.New(reason.BadArguments, "%v", err)
 	}

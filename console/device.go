@@ -55,22 +55,28 @@ func (r *reader) certificate(at uint64, state record.EntryStatus) *certificate {
 // operatorCertificate returns nil after an error.
 func (r *reader) operatorCertificate(at uint64) *certificate {
 	rec, err := record.ReadOperatorCertificate(r.get, at, r.get.BulkRevocations)
-	if err == nil && rec == nil {
-		err = fmt.Errorf("entry %d has no operator certificate", at)
-	}
 	if !r.ok(err) {
+		return nil
+	}
+	if rec == nil {
+		r.ok(fmt.Errorf("entry %d has no operator certificate", at))
 		return nil
 	}
 	return r.certificate(at, rec.EntryStatus)
 }
 
 // key reads a key's record and its certificates, newest first, with bulk revocations applied.
+// It returns nil after an error, which the reader records.
 func (r *reader) key(id ledger.Hash) (key *record.Key, certificates []*certificate) {
 	key, err := record.ReadKey(r.get, id)
-	if err == nil && key == nil {
-		err = fmt.Errorf("key %x is not published", id)
+	if !r.ok(err) {
+		return nil, nil
 	}
-	if !r.ok(err) || !r.ok(key.ApplyBulkRevocations(r.get.BulkRevocations)) {
+	if key == nil {
+		r.ok(fmt.Errorf("key %x is not published", id))
+		return nil, nil
+	}
+	if !r.ok(key.ApplyBulkRevocations(r.get.BulkRevocations)) {
 		return nil, nil
 	}
 	for _, info := range slices.Backward(key.Certificates) {
@@ -119,7 +125,7 @@ func (r *reader) device(hash ledger.Hash) (*device, error) {
 		if rekey, ok := r.entry(at).args.(*ledger.Rekey); ok {
 			_, certificates := r.key(rekey.Target)
 			d.earlier = append(d.earlier, certificates...)
-			keys = keys + 1
+			keys++
 		}
 	}
 	for _, at := range slices.Backward(d.Issued) {
@@ -175,7 +181,9 @@ func (r *request) deviceSummary(d *device) {
 	newest := d.current[0]
 	serial, instance := index.Serial(newest.Certificate, &newest.entry.effects)
 	status = status.At(r.now.Unix(), expires)
-	r.Kind, r.Title, r.Badge = r.T("Device"), view.Clean(serial), r.Status(string(status))
+	r.Kind = r.T("Device")
+	r.Title = view.Clean(serial)
+	r.Badge = r.Status(string(status))
 	r.alert("This device is %s", status, d.current...)
 
 	s := r.Add("Summary", "wide")

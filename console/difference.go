@@ -59,7 +59,8 @@ func (r *request) differences(p proposal) {
 		}
 		shown := *c.Description
 		if len(shown.Source) > 0 {
-			before.Text, shown.Text = string(r.read.source(before.Source)), string(r.read.source(shown.Source))
+			before.Text = string(r.read.source(before.Source))
+			shown.Text = string(r.read.source(shown.Source))
 		}
 		r.Difference(&shown, before)
 		enacted = append(enacted, c)

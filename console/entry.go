@@ -141,7 +141,9 @@ func (r *request) operatorCertificate(at uint64) {
 	if c == nil {
 		return
 	}
-	r.Kind, r.Title, r.Badge = r.T("Operator certificate"), view.Clean(nameIn(c.Certificate)), r.status(c).Noting("")
+	r.Kind = r.T("Operator certificate")
+	r.Title = view.Clean(nameIn(c.Certificate))
+	r.Badge = r.status(c).Noting("")
 	r.alert("This certificate is %s", r.statusOf(c), c)
 	s := r.certificateSection("Certificate", "wide", c)
 	r.Fact(s, "Operator", r.orgLink(*c.entry.effects.Owner))

@@ -73,8 +73,11 @@ func (r *request) filter() (f index.Filter) {
 		return id
 	}
 	when := func(name string) time.Time {
+		if values.Get(name) == "" {
+			return time.Time{}
+		}
 		for _, layout := range []string{time.DateOnly, time.RFC3339} {
-			if t, err := time.Parse(layout, values.Get(name)); err == nil || values.Get(name) == "" {
+			if t, err := time.Parse(layout, values.Get(name)); err == nil {
 				return t
 			}
 		}
@@ -149,10 +152,15 @@ func (r *request) listBatches(out *Inventory, limit int) error {
 	if r.read.err != nil {
 		return r.read.err
 	}
-	out.Total, out.Behind = index.Uncounted, r.head.Size-min(r.c.Index.Size(), r.head.Size)
+	out.Total = index.Uncounted
+	out.Behind = r.head.Size - min(r.c.Index.Size(), r.head.Size)
 	batches, err := r.c.Index.Batches(r.ctx, f, before, limit+1)
+	if err != nil {
+		return err
+	}
 	if len(batches) > limit {
-		batches, out.Next = batches[:limit], batches[limit-1].Entry
+		batches = batches[:limit]
+		out.Next = batches[limit-1].Entry
 	}
 	for _, b := range batches {
 		holders := map[string]int64{}
@@ -169,11 +177,14 @@ func (r *request) listBatches(out *Inventory, limit int) error {
 			LogIndex:     b.Entry,
 		})
 	}
-	return err
+	return nil
 }
 
 func (r *request) listDevices(out *Inventory, limit int) error {
 	page, err := r.inventory(r.http.Form.Get("serial"), limit)
+	if err != nil {
+		return err
+	}
 	out.Total = page.Total
 	out.Next = page.Next
 	out.Behind = r.head.Size - min(page.Indexed, r.head.Size)
@@ -194,7 +205,7 @@ func (r *request) listDevices(out *Inventory, limit int) error {
 			Device:    hexOf(d.Hash),
 		})
 	}
-	return err
+	return nil
 }
 
 func batchText(id ledger.BatchID) string {
@@ -213,7 +224,8 @@ func devicesPage(r *request) error {
 	if err != nil {
 		return err
 	}
-	r.Title, r.Lead = r.T("Devices"), r.T("Matching devices: %s. The newest come first.", view.Number(page.Total).Text)
+	r.Title = r.T("Devices")
+	r.Lead = r.T("Matching devices: %s. The newest come first.", view.Number(page.Total).Text)
 	for _, k := range page.Keys {
 		r.Figure(r.T("%s keys", k.Kind.String()), view.Number(k.Devices))
 	}
@@ -267,7 +279,11 @@ func (r *request) filterForm() *view.Form {
 
 func batchesPage(r *request) error {
 	batches, err := r.c.Index.Batches(r.ctx, index.Filter{}, r.before(), pageRows+1)
-	r.Title, r.Lead = r.T("Batches"), r.T("A batch is a set of certificates that a factory signed together.")
+	if err != nil {
+		return err
+	}
+	r.Title = r.T("Batches")
+	r.Lead = r.T("A batch is a set of certificates that a factory signed together.")
 	s := r.Table("", "", "Batch", "Vendor", "Certificates", "Revoked", "Published", "Log index")
 	if len(batches) > pageRows {
 		batches = batches[:pageRows]
@@ -277,5 +293,5 @@ func batchesPage(r *request) error {
 		s.Row(r.batchLink(b.ID.String()), r.orgLink(b.Vendor), view.Number(b.Published), view.Number(b.Revoked),
 			view.Timestamp(b.Time), r.entryLink(b.Entry))
 	}
-	return err
+	return nil
 }

@@ -30,8 +30,8 @@ func (r *reader) organisations() (all []organisation) {
 }
 
 func organisationsPage(r *request) error {
-	r.Title, r.Lead = r.T("Organisations"),
-		r.T("The members, vendors, operators and others that the consortium has registered.")
+	r.Title = r.T("Organisations")
+	r.Lead = r.T("The members, vendors, operators and others that the consortium has registered.")
 	s := r.Table("", "", "Name", "Legal name", "Roles", "Status", "Admin signatures")
 	for _, org := range r.read.organisations() {
 		if org.Name <= r.http.Form.Get("after") {
@@ -114,7 +114,8 @@ func listRecords[T any](
 }
 
 func namespacesPage(r *request) error {
-	r.Title, r.Lead = r.T("Namespaces"), r.T("An organisation can publish only the names in its namespaces.")
+	r.Title = r.T("Namespaces")
+	r.Lead = r.T("An organisation can publish only the names in its namespaces.")
 	r.namespaceTable("", ledger.OrgID{})
 	return nil
 }
@@ -168,8 +169,8 @@ func (r *request) keyTable(owner ledger.OrgID) {
 }
 
 func authoritiesPage(r *request) error {
-	r.Title, r.Lead = r.T("Certificate authorities"),
-		r.T("Organisations register their own CAs to publish the certificates that these issue.")
+	r.Title = r.T("Certificate authorities")
+	r.Lead = r.T("Organisations register their own CAs to publish the certificates that these issue.")
 	r.authorityTable("", ledger.OrgID{})
 	return nil
 }

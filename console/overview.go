@@ -17,7 +17,9 @@ func overviewPage(r *request) error {
 	if err != nil {
 		return err
 	}
-	r.Kind, r.Title, r.Badge = r.T("Channel %s", r.c.Channel), r.Consortium, r.Status("healthy")
+	r.Kind = r.T("Channel %s", r.c.Channel)
+	r.Title = r.Consortium
+	r.Badge = r.Status("healthy")
 	if !health.OK {
 		r.Badge = r.Status("unhealthy")
 		r.Problem = view.Clean(health.Error)

@@ -64,7 +64,8 @@ func (r *request) memberName(number uint64) view.Cell {
 }
 
 func proposalsPage(r *request) error {
-	r.Title, r.Lead = r.T("Proposals"), r.T("The members vote on every change to the consortium.")
+	r.Title = r.T("Proposals")
+	r.Lead = r.T("The members vote on every change to the consortium.")
 	s := r.Table("", "", "Title", "Status", "Approvals", "Proposed by", "Proposed", "Log index")
 	before := r.before()
 	for _, p := range slices.Backward(r.read.proposals()) {
@@ -100,11 +101,16 @@ func (r *request) proposer(p proposal) view.Cell {
 
 func proposalPage(r *request) error {
 	at, err := r.pathIndex()
-	p := proposal{new(record.Proposal), at}
-	if err != nil || !r.read.record(record.KindProposal, uint64Key(at), p.Proposal) {
+	if err != nil {
 		return ledger.ErrNotFound
 	}
-	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), r.ProposalTitle(p.Title), r.proposalBadge(p)
+	p := proposal{new(record.Proposal), at}
+	if !r.read.record(record.KindProposal, uint64Key(at), p.Proposal) {
+		return ledger.ErrNotFound
+	}
+	r.Kind = r.T("Proposal %d", at)
+	r.Title = r.ProposalTitle(p.Title)
+	r.Badge = r.proposalBadge(p)
 	s := r.Add("Summary", "half")
 	r.Fact(s, "Proposed by", r.proposer(p))
 	r.Fact(s, "Proposed", view.Timestamp(p.Proposed.Time()))

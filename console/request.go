@@ -38,7 +38,8 @@ const noticeableLag = 100
 
 func newRequest(c *console, req *http.Request) *request {
 	r := &request{c: c, http: req, now: c.Now(), path: paths{c.base, c.Channel}}
-	r.Base, r.Translator = c.base, c.catalogue.Translator(languageWishes(req)...)
+	r.Base = c.base
+	r.Translator = c.catalogue.Translator(languageWishes(req)...)
 	area, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(req.URL.Path, Prefix), "/"+c.Channel+"/"), "/")
 	for _, item := range []struct{ path, label string }{
 		{"", "Overview"},

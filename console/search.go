@@ -103,10 +103,12 @@ func searchPage(r *request) error {
 	r.Title = r.T("Search")
 	switch {
 	case s.certificate != nil:
-		r.redirect, r.Lead = r.findCertificate(s.certificate), r.T("This node's log does not have this certificate.")
+		r.redirect = r.findCertificate(s.certificate)
+		r.Lead = r.T("This node's log does not have this certificate.")
 	case s.did != nil:
-		r.Search, r.redirect, r.Lead = s.did.String(), r.findDID(*s.did),
-			r.T("This node's log has no device or organisation with this DID.")
+		r.Search = s.did.String()
+		r.redirect = r.findDID(*s.did)
+		r.Lead = r.T("This node's log has no device or organisation with this DID.")
 	case s.text == "":
 		r.Lead = r.T("Enter a serial, a DNS name, a DID or a log index, or paste a certificate.")
 	case r.http.Method == "POST":

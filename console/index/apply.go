@@ -78,8 +78,11 @@ func (w *writer) applyBundle(size uint64) error {
 		return err
 	}
 	for _, raw := range entries[w.at.size%tlog.TileWidth:] {
-		if err := w.apply(raw); err != nil || w.budget == 0 {
+		if err := w.apply(raw); err != nil {
 			return err
+		}
+		if w.budget == 0 {
+			break
 		}
 	}
 	return nil
@@ -92,8 +95,12 @@ func (w *writer) apply(raw []byte) error {
 		return err
 	}
 	if e.Op != nil {
-		if done, err := w.sweep(&e.Op.Effects); err != nil || !done {
+		done, err := w.sweep(&e.Op.Effects)
+		if err != nil {
 			return err
+		}
+		if !done {
+			return nil
 		}
 		if err := w.operation(e.Op); err != nil {
 			return err
@@ -174,8 +181,11 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 	}
 	err = w.exec(`INSERT INTO certificates VALUES (?, ?, ?, ?, ?)`, w.at.size, o.id, device, int64(ledger.Good),
 		cert.NotAfter)
-	if err != nil || device == nil || id == w.at.size {
+	if err != nil {
 		return err
+	}
+	if device == nil || id == w.at.size {
+		return nil
 	}
 	return w.updateDevice(id, func(d *deviceRow) {
 		if rekey {
@@ -253,7 +263,7 @@ func (w *writer) sweep(effects *ledger.Effects) (done bool, err error) {
 		}
 	}
 	w.at.swept = to
-	w.budget = w.budget - (to - from)
+	w.budget -= to - from
 	return to == w.at.size, nil
 }
 
@@ -270,8 +280,11 @@ func (w *writer) setStatus(c certificateRow, to ledger.Status, when ledger.Milli
 		w.bucket(when).Revoked++
 	}
 	err := w.exec(`UPDATE certificates SET status = ? WHERE entry = ?`, int64(to), c.entry)
-	if err != nil || !c.device.Valid {
+	if err != nil {
 		return err
+	}
+	if !c.device.Valid {
+		return nil
 	}
 	return w.updateDevice(c.device.V, func(*deviceRow) {})
 }
@@ -292,9 +305,12 @@ func (w *writer) origin(id uint64) (*origin, error) {
 	if _, err := w.Row(`SELECT effects FROM origins WHERE id = ?`, []any{id}, &encoded); err != nil {
 		return nil, err
 	}
+	if err := ledger.Decode(encoded, &o.effects); err != nil {
+		return nil, err
+	}
 	w.origins[id] = o
 	w.originOf[string(encoded)] = o
-	return o, ledger.Decode(encoded, &o.effects)
+	return o, nil
 }
 
 // originFor returns the origin of a publication, and creates it if necessary.
@@ -311,15 +327,19 @@ func (w *writer) originFor(e *ledger.Effects) (*origin, error) {
 	}
 	id := w.at.size
 	found, err := w.Row(`SELECT id FROM origins WHERE effects = ?`, []any{encoded}, &id)
-	if err == nil && !found {
-		endorser := []byte{}
-		if e.Endorser != nil {
-			endorser = e.Endorser[:]
-		}
-		err = w.exec(`INSERT INTO origins (id, effects, owner, endorser, batch, time)
-			VALUES (?, ?, ?, coalesce(?, x''), coalesce(?, x''), ?)`,
-			id, encoded, e.Owner[:], endorser, batchOf(e), e.Time.Time().Unix())
+	if err != nil {
+		return nil, err
 	}
+	if found {
+		return w.origin(id)
+	}
+	endorser := []byte{}
+	if e.Endorser != nil {
+		endorser = e.Endorser[:]
+	}
+	err = w.exec(`INSERT INTO origins (id, effects, owner, endorser, batch, time)
+		VALUES (?, ?, ?, coalesce(?, x''), coalesce(?, x''), ?)`,
+		id, encoded, e.Owner[:], endorser, batchOf(e), e.Time.Time().Unix())
 	if err != nil {
 		return nil, err
 	}

@@ -89,7 +89,7 @@ func (w *writer) join(k cohortKey, device uint64, count int64) (int64, error) {
 		}
 		w.cohorts[k] = c
 	}
-	c.devices = c.devices + count
+	c.devices += count
 	c.lowest = min(c.lowest, device)
 	c.highest = max(c.highest, device)
 	return c.id, nil
@@ -109,9 +109,12 @@ func dayOf(t int64) int64 { return t - t%day }
 // device by its serial because serials arrive nearly in order. An index on the hash would be written all over.
 func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uint64, err error) {
 	serial, _ := Serial(cert, e)
-	if found, err := w.Row(`SELECT id FROM devices WHERE serial = ? AND hash = ?`, []any{serial, e.Device[:]},
-		&id); found || err != nil {
-		return id, err
+	found, err := w.Row(`SELECT id FROM devices WHERE serial = ? AND hash = ?`, []any{serial, e.Device[:]}, &id)
+	if err != nil {
+		return 0, err
+	}
+	if found {
+		return id, nil
 	}
 	id = w.at.size
 	cohort, err := w.join(cohortKey{string(e.Owner[:]), holderOf(e), string(batchOf(e)), Good, cert.Key.Kind,

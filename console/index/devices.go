@@ -64,10 +64,13 @@ func (s seconds) Scan(value any) error {
 
 func readDevices(s *store.Tx, now time.Time, condition string, args ...any) ([]Device, error) {
 	devices, err := store.Collect(s.Context(), s, (*Device).columns, selectDevices+condition, args...)
+	if err != nil {
+		return nil, err
+	}
 	for i := range devices {
 		devices[i].Status = devices[i].Status.At(now.Unix(), devices[i].Expires.Unix())
 	}
-	return devices, err
+	return devices, nil
 }
 
 // A Filter selects devices. A zero field selects all.
@@ -108,7 +111,7 @@ func (f Filter) selection(now time.Time) selection {
 	s.args = []any{s.from - day, s.to}
 	equal := func(column string, value any, given bool) {
 		if given {
-			s.condition = s.condition + " AND " + column + " = ?"
+			s.condition += " AND " + column + " = ?"
 			s.args = append(s.args, value)
 		}
 	}
@@ -118,7 +121,7 @@ func (f Filter) selection(now time.Time) selection {
 	equal("status", string(f.Status), f.Status != "")
 	equal("kind", int64(f.Key), f.Key != 0)
 	if f.Match != "" {
-		s.condition = s.condition + ` AND instr(' ' || hex(batch) || ' ' || date(since, 'unixepoch') || ' ' ||
+		s.condition += ` AND instr(' ' || hex(batch) || ' ' || date(since, 'unixepoch') || ' ' ||
 			date(day, 'unixepoch'), ' ' || upper(?)) > 0`
 		s.args = append(s.args, f.Match)
 	}
@@ -139,10 +142,13 @@ func (sel selection) count(s *store.Tx) (keys []KeyCount, total int64, err error
 		ELSE (SELECT count(*) FROM devices WHERE cohort = c.id AND expires >= ?1 AND expires < ?2) END) AS n
 		FROM cohorts c WHERE %s GROUP BY kind HAVING n > 0 ORDER BY kind`, day, sel.condition),
 		append([]any{sel.from, sel.to}, sel.args...)...)
+	if err != nil {
+		return nil, 0, err
+	}
 	for _, k := range keys {
 		total += k.Devices
 	}
-	return keys, total, err
+	return keys, total, nil
 }
 
 // newest returns the highest ids of selected devices below an id, in descending order. It visits the cohorts from the
@@ -157,8 +163,11 @@ func (sel selection) newest(s *store.Tx, before uint64, limit int) (ids []uint64
 	defer cohorts.Close()
 	for floor := uint64(0); cohorts.Next(); {
 		var cohort, highest uint64
-		if err := cohorts.Scan(&cohort, &highest); err != nil || highest <= floor {
-			return ids, err
+		if err := cohorts.Scan(&cohort, &highest); err != nil {
+			return nil, err
+		}
+		if highest <= floor {
+			return ids, nil
 		}
 		more, err := store.Collect(s.Context(), s, store.Single[uint64],
 			`SELECT id FROM devices INDEXED BY devices_by_cohort
@@ -171,7 +180,8 @@ func (sel selection) newest(s *store.Tx, before uint64, limit int) (ids []uint64
 		slices.Sort(ids)
 		slices.Reverse(ids)
 		if len(ids) >= limit {
-			ids, floor = ids[:limit], ids[limit-1]
+			ids = ids[:limit]
+			floor = ids[limit-1]
 		}
 	}
 	return ids, cohorts.Err()
@@ -195,15 +205,20 @@ func (x *Index) Devices(
 		if _, err := s.Row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
 			return err
 		}
-		if page.Keys, page.Total, err = sel.count(s); err != nil || page.Total == 0 {
+		page.Keys, page.Total, err = sel.count(s)
+		if err != nil {
 			return err
+		}
+		if page.Total == 0 {
+			return nil
 		}
 		ids, err := sel.newest(s, below(before), limit+1)
 		if err != nil {
 			return err
 		}
 		if len(ids) > limit {
-			ids, page.Next = ids[:limit], ids[limit-1]
+			ids = ids[:limit]
+			page.Next = ids[limit-1]
 		}
 		page.Devices, err = readDevices(s, now, `WHERE d.id IN (SELECT value FROM json_each(?)) ORDER BY d.id DESC`,
 			jsonArray(ids))
@@ -277,9 +292,12 @@ func (sel selection) search(
 	start := prefix
 	inCohorts := 0
 	if after != 0 {
-		if found, err := s.Row(`SELECT max(serial, ?) FROM devices WHERE id = ?`, []any{prefix, below(after)},
-			&start); !found {
+		found, err := s.Row(`SELECT max(serial, ?) FROM devices WHERE id = ?`, []any{prefix, below(after)}, &start)
+		if err != nil {
 			return nil, 0, err
+		}
+		if !found {
+			return nil, 0, nil
 		}
 	}
 	if _, err := s.Row(`SELECT coalesce(sum(devices), 0) FROM cohorts WHERE `+sel.condition, sel.args,
@@ -287,7 +305,7 @@ func (sel selection) search(
 		return nil, 0, err
 	}
 	tables := `devices d INDEXED BY devices_by_serial CROSS JOIN cohorts c WHERE `
-	args := []any(nil)
+	var args []any
 	if inCohorts <= budget {
 		tables = `cohorts c CROSS JOIN devices d INDEXED BY devices_by_cohort WHERE ` + sel.condition + ` AND `
 		args = sel.args
@@ -303,8 +321,11 @@ func (sel selection) search(
 	for last := uint64(0); rows.Next(); budget-- {
 		var id uint64
 		var selected bool
-		if err := rows.Scan(&id, &selected); err != nil || budget == 0 || selected && len(ids) == limit {
-			return ids, last, err
+		if err := rows.Scan(&id, &selected); err != nil {
+			return nil, 0, err
+		}
+		if budget == 0 || selected && len(ids) == limit {
+			return ids, last, nil
 		}
 		last = id
 		if selected {
@@ -337,11 +358,14 @@ func (x *Index) ByName(ctx context.Context, prefix string, now time.Time, limit 
 		}, `SELECT name, private, n.entry, owner, status, expires FROM names n
 			CROSS JOIN certificates c ON c.entry = n.entry CROSS JOIN origins o ON o.id = c.origin
 			WHERE name >= ? AND name < ? ORDER BY name, n.entry LIMIT ?`, prefix, prefix+lastRune, limit)
+		if err != nil {
+			return err
+		}
 		for _, r := range rows {
 			r.Name.Status = Status(r.Identity.Status.String()).At(now.Unix(), r.Expires)
 			names = append(names, r.Name)
 		}
-		return err
+		return nil
 	})
 	return names, err
 }

@@ -188,7 +188,10 @@ func (x *Index) create() (fs.FileInfo, error) {
 	if err := os.Mkdir(filepath.Dir(x.cfg.Path), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	if err := errors.Join(x.remove(), os.WriteFile(x.cfg.Path, nil, 0o600)); err != nil {
+	if err := x.remove(); err != nil {
+		return nil, err
+	}
+	if err := os.WriteFile(x.cfg.Path, nil, 0o600); err != nil {
 		return nil, err
 	}
 	return os.Stat(x.cfg.Path)
@@ -247,10 +250,14 @@ func (x *Index) resume(ctx context.Context, db *sql.DB) (at progress, err error)
 		return at, nil
 	}
 	want, err := tlog.TreeRoot(tiles{ctx, x.cfg.Source}, at.size)
-	if errors.Is(err, ledger.ErrNotFound) || err == nil && !bytes.Equal(root, want[:]) {
+	missing := errors.Is(err, ledger.ErrNotFound)
+	if err != nil && !missing {
+		return at, err
+	}
+	if missing || !bytes.Equal(root, want[:]) {
 		return at, fmt.Errorf("%w: its %d entries are not the start of this log", errRebuild, at.size)
 	}
-	return at, err
+	return at, nil
 }
 
 // tiles adapts a source to tlog.TileReader.

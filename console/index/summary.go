@@ -37,12 +37,15 @@ func (x *Index) Activity(ctx context.Context, width time.Duration, n int, now ti
 			func(b *Bucket) []any { return []any{seconds{&b.Start}, &b.Published, &b.Revoked} },
 			`SELECT start, published, revoked FROM activity WHERE width = ? AND start >= ?`,
 			min(int64(width.Seconds()), day), first.Unix())
+		if err != nil {
+			return err
+		}
 		for _, b := range stored {
 			into := &buckets[min(int(b.Start.Sub(first)/width), n-1)] // Block time can be ahead of this node's clock.
 			into.Published += b.Published
 			into.Revoked += b.Revoked
 		}
-		return err
+		return nil
 	})
 	return buckets, err
 }
@@ -83,10 +86,10 @@ type Batch struct {
 // It uses only the filter's Vendor, Batch and Holder. A batch matches a holder that has one of its devices.
 func (x *Index) Batches(ctx context.Context, f Filter, before uint64, limit int) (batches []Batch, err error) {
 	condition := "length(batch) > 0"
-	args := []any(nil)
+	var args []any
 	and := func(term string, value []byte, given bool) {
 		if given {
-			condition = condition + " AND " + term
+			condition += " AND " + term
 			args = append(args, value)
 		}
 	}
@@ -125,10 +128,13 @@ func countHolders(s *store.Tx, batches []Batch) error {
 		`SELECT batch, holder, sum(devices) FROM cohorts WHERE devices > 0
 			AND batch IN (SELECT batch FROM origins WHERE id IN (SELECT value FROM json_each(?)))
 			GROUP BY batch, holder`, jsonArray(entries))
+	if err != nil {
+		return err
+	}
 	for _, h := range holdings {
 		holders[h.batch][h.holder] = h.devices
 	}
-	return err
+	return nil
 }
 
 // A Topic names a list of log entries.

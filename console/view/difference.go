@@ -14,12 +14,14 @@ import (
 // caller puts the old and the new source into their fields Text.
 func (p *Page) Difference(x *describe.Description, before *describe.State) *Section {
 	s := p.Table("", "difference", "Field", "Before", "After")
-	s.Title, s.Empty = p.Summary(x).Text, p.T("This operation changes no field.")
+	s.Title = p.Summary(x).Text
+	s.Empty = p.T("This operation changes no field.")
 	compare := func(name, label, from, to string) {
 		old := p.Detail(label, from)
 		updated := p.Detail(label, to)
 		if from != to {
-			old.Class, updated.Class = old.Class+" removed", updated.Class+" added"
+			old.Class += " removed"
+			updated.Class += " added"
 		}
 		if from != to || before.Unverified {
 			s.Row(Text(name), old, updated)
