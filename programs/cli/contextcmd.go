@@ -113,9 +113,11 @@ func newContextUse() *cobra.Command {
 	}
 	return Command(cmd, func(cmd *cobra.Command, args []string) (*Summary, error) {
 		return updateUserConfig(cmd, func(c *userConfig) (string, error) {
-			_, err := c.named(args[0])
+			if _, err := c.named(args[0]); err != nil {
+				return "", err
+			}
 			c.Current = args[0]
-			return fmt.Sprintf("Switched to context %s.", args[0]), err
+			return fmt.Sprintf("Switched to context %s.", args[0]), nil
 		})
 	}, ShowSummary)
 }
@@ -134,15 +136,19 @@ trust policy and the admin file. Other files stay.`,
 	return Command(cmd, func(cmd *cobra.Command, args []string) (*Summary, error) {
 		return updateUserConfig(cmd, func(c *userConfig) (string, error) {
 			removed, err := c.named(args[0])
+			if err != nil {
+				return "", err
+			}
 			delete(c.Contexts, args[0])
-			if err == nil {
-				err = errors.Join(c.removePolicyCopy(removed.Policy), c.removeOwnFiles(args[0]))
+			// The admin file has a token, so it is deleted even if the copy of the policy cannot be.
+			if err := errors.Join(c.removePolicyCopy(removed.Policy), c.removeOwnFiles(args[0])); err != nil {
+				return "", err
 			}
 			if c.Current != args[0] {
-				return fmt.Sprintf("Removed context %s.", args[0]), err
+				return fmt.Sprintf("Removed context %s.", args[0]), nil
 			}
 			c.Current = ""
-			return fmt.Sprintf("Removed context %s. There is no current context now.", args[0]), err
+			return fmt.Sprintf("Removed context %s. There is no current context now.", args[0]), nil
 		})
 	}, ShowSummary)
 }

@@ -115,7 +115,8 @@ func (c *userConfig) add(name string, saved savedContext) {
 	if c.Contexts == nil {
 		c.Contexts = map[string]savedContext{}
 	}
-	c.Contexts[name], c.Current = saved, cmp.Or(c.Current, name)
+	c.Contexts[name] = saved
+	c.Current = cmp.Or(c.Current, name)
 }
 
 // names returns the names of the contexts in alphabetical order.

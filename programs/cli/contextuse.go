@@ -78,7 +78,11 @@ func ReportUnreachable(cmd *cobra.Command) (stop func()) {
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		nodes, err := client.New(client.Config{Nodes: u.saved.Nodes})
-		for report := printWaiting(cmd.ErrOrStderr()); err == nil; {
+		if err != nil {
+			return
+		}
+		report := printWaiting(cmd.ErrOrStderr())
+		for {
 			select {
 			case <-ctx.Done():
 				return
@@ -89,5 +93,8 @@ func ReportUnreachable(cmd *cobra.Command) (stop func()) {
 			}
 		}
 	})
-	return func() { cancel(); asking.Wait() }
+	return func() {
+		cancel()
+		asking.Wait()
+	}
 }

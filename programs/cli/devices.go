@@ -36,11 +36,14 @@ func certificateOf(entry []byte) (*profile.Certificate, error) {
 		return nil, errors.New("the log entry is not a publication")
 	}
 	_, args, err := ledger.ParseBody(e.Op.Body)
+	if err != nil {
+		return nil, errors.New("the log entry is not a publication")
+	}
 	if a, ok := args.(*ledger.Foreign); ok {
 		return a.Identity(), nil
 	}
 	pub := ledger.PublicationOf(args)
-	if err != nil || pub == nil {
+	if pub == nil {
 		return nil, errors.New("the log entry is not a publication")
 	}
 	cert, err := profile.Read(pub.Certificate)

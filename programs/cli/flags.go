@@ -79,13 +79,17 @@ func (v timeValue) Set(text string) error {
 	number, inDays := strings.CutSuffix(text, "d")
 	if days, err := strconv.ParseInt(number, 10, 16); inDays && err == nil {
 		*v.at = time.Now().AddDate(0, 0, int(days))
-	} else if d, err := time.ParseDuration(text); err == nil {
+		return nil
+	}
+	if d, err := time.ParseDuration(text); err == nil {
 		*v.at = time.Now().Add(d)
-	} else if millis, err := input.Date("", text); err == nil && millis != 0 {
-		*v.at = millis.Time()
-	} else {
+		return nil
+	}
+	millis, err := input.Date("", text)
+	if err != nil || millis == 0 {
 		return errors.New("want a date such as 2027-06-30, an RFC 3339 time, or a time from now such as 12h or 30d")
 	}
+	*v.at = millis.Time()
 	return nil
 }
 

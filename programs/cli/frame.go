@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -35,18 +34,22 @@ func Command[T any](
 ) *cobra.Command {
 	return frame(cmd, "print the result as JSON", func(cmd *cobra.Command, args []string) error {
 		result, err := run(cmd, args)
-		if after, ok := errors.AsType[afterResult](err); ok {
-			err = after.error
-		} else if err != nil {
+		after, hasResult := errors.AsType[afterResult](err)
+		if err != nil && !hasResult {
 			return err
 		}
 		if receive := hostOf(cmd).Result; receive != nil {
 			receive(result)
 		}
 		if WantsJSON(cmd) {
-			return cmp.Or(PrintJSON(cmd.OutOrStdout(), result), err)
+			err = PrintJSON(cmd.OutOrStdout(), result)
+		} else {
+			err = show(cmd.OutOrStdout(), result)
 		}
-		return cmp.Or(show(cmd.OutOrStdout(), result), err)
+		if err != nil {
+			return err
+		}
+		return after.error // nil if run has succeeded
 	})
 }
 

@@ -183,12 +183,19 @@ func Distinct(items []client.Item) (ders [][]byte, at []int) {
 func certificateFiles(dir string) (files []string, err error) {
 	root := dir + string(filepath.Separator) // The separator makes WalkDir follow a root that is a link.
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"},
-			strings.ToLower(filepath.Ext(path))) {
+		if err != nil {
 			return err
 		}
-		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		extension := strings.ToLower(filepath.Ext(path))
+		if !slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"}, extension) {
+			return nil
+		}
+		info, err := os.Stat(path)
+		if err != nil {
 			return err
+		}
+		if !info.Mode().IsRegular() {
+			return nil
 		}
 		files = append(files, path)
 		return nil

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -41,8 +40,11 @@ func Refused(cmd *cobra.Command, code reason.Code) error {
 // Refuse is like [Refused], with an explanation in place of the code's general sentence.
 func Refuse(cmd *cobra.Command, code reason.Code, detail string) error {
 	if WantsJSON(cmd) {
-		return cmp.Or[error](PrintJSON(cmd.OutOrStdout(),
-			map[string]any{"code": code, "reason": code.String(), "detail": detail}), Exit(ExitNo))
+		result := map[string]any{"code": code, "reason": code.String(), "detail": detail}
+		if err := PrintJSON(cmd.OutOrStdout(), result); err != nil {
+			return err
+		}
+		return Exit(ExitNo)
 	}
 	PrintLine(cmd.OutOrStdout(), "refused  %s (%d): %s", code, code, detail)
 	return Exit(ExitNo)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,18 +46,28 @@ func SaveContext(ctx context.Context, f FolderContext) (name, current string, er
 	if err != nil {
 		return "", "", err
 	}
-	if saved.Policy, err = copyInto(dir, f.Policy); err == nil && f.Service != "" {
-		saved.Service, err = copyInto(dir, f.Service)
-	}
-	if err == nil {
-		if c.startsOver(f) {
-			c.Current = name
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, os.RemoveAll(dir))
 		}
-		c.add(name, saved)
-		err = c.write()
-	}
+	}()
+
+	saved.Policy, err = copyInto(dir, f.Policy)
 	if err != nil {
-		return "", "", errors.Join(err, os.RemoveAll(dir))
+		return "", "", err
+	}
+	if f.Service != "" {
+		saved.Service, err = copyInto(dir, f.Service)
+		if err != nil {
+			return "", "", err
+		}
+	}
+	if c.startsOver(f) {
+		c.Current = name
+	}
+	c.add(name, saved)
+	if err := c.write(); err != nil {
+		return "", "", err
 	}
 	return name, c.Current, nil
 }
@@ -77,7 +86,10 @@ func RedirectContexts(ctx context.Context, origin string, nodes []string, policy
 		}
 		// The old policy may be the user's own file, so the new one gets a new path.
 		dir, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name, "united"))
-		if err := cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
+		if err != nil {
+			return "", err
+		}
+		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return "", err
 		}
 		if saved.Policy, err = copyInto(dir, policy); err != nil {
@@ -131,10 +143,10 @@ func (c *userConfig) reserve(preferred string) (name, dir string, _ error) {
 		return "", "", errNoConfigDir
 	}
 	parent, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts"))
-	if err == nil {
-		err = os.MkdirAll(parent, 0o700)
-	}
 	if err != nil {
+		return "", "", err
+	}
+	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return "", "", err
 	}
 	name = preferred
@@ -163,8 +175,11 @@ func copyInto(dir, file string) (string, error) {
 // removeOwnFiles deletes the copies that SaveContext made for a context that is gone, unless another one uses them.
 func (c *userConfig) removeOwnFiles(name string) error {
 	dir, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name))
-	if err != nil || !filepath.IsLocal(name) {
+	if err != nil {
 		return err
+	}
+	if !filepath.IsLocal(name) {
+		return nil
 	}
 	for _, other := range c.Contexts {
 		if filepath.Dir(other.Policy) == dir || filepath.Dir(other.Service) == dir {
@@ -183,7 +198,8 @@ func SavedContexts(ctx context.Context) (all []FolderContext, _ error) {
 	for _, name := range c.names() {
 		saved := c.Contexts[name]
 		all = append(all, FolderContext{Name: name, Nodes: saved.Nodes, Policy: saved.Policy, Service: saved.Service})
-		if last := len(all) - 1; name == c.Current {
+		if name == c.Current {
+			last := len(all) - 1
 			all[0], all[last] = all[last], all[0]
 		}
 	}
@@ -193,8 +209,11 @@ func SavedContexts(ctx context.Context) (all []FolderContext, _ error) {
 // SavedNodes returns the URLs of the nodes of all saved contexts.
 func SavedNodes(ctx context.Context) (urls []string, _ error) {
 	contexts, err := SavedContexts(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range contexts {
 		urls = append(urls, c.Nodes...)
 	}
-	return urls, err
+	return urls, nil
 }

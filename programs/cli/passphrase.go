@@ -83,12 +83,19 @@ func PassphraseFor(cmd *cobra.Command, name string, related ...string) ([]byte, 
 	if file == "" {
 		return nil, nil
 	}
-	if _, err := os.Lstat(file); !errors.Is(err, os.ErrNotExist) {
+	_, err := os.Lstat(file)
+	if err == nil {
+		return nil, nil // The key is not new.
+	}
+	if !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
 	offline, err := offlineAround(filepath.Dir(file))
-	if err != nil || offline == "" {
+	if err != nil {
 		return nil, err
+	}
+	if offline == "" {
+		return nil, nil
 	}
 	return OfferPassphrase(cmd, offline, related...)
 }
@@ -112,8 +119,11 @@ func offlineAround(dir string) (string, error) {
 // it writes private keys that cannot get that passphrase. The directory need not exist.
 func CheckPlainKeysAllowed(dir string) error {
 	offline, err := offlineAround(dir)
-	if err != nil || offline == "" {
+	if err != nil {
 		return err
+	}
+	if offline == "" {
+		return nil
 	}
 	encrypted, err := findEncryptedKey(offline, nil)
 	if err != nil {
@@ -159,12 +169,18 @@ func askPassphrase(cmd *cobra.Command, prompt string) ([]byte, error) {
 	}
 	for {
 		first, err := readSecret(cmd, in, prompt)
-		if err != nil || len(first) == 0 {
+		if err != nil {
 			return nil, err
 		}
+		if len(first) == 0 {
+			return nil, nil
+		}
 		second, err := readSecret(cmd, in, "Repeat it. Nobody can recover the keys without it: ")
-		if err != nil || bytes.Equal(first, second) {
-			return first, err
+		if err != nil {
+			return nil, err
+		}
+		if bytes.Equal(first, second) {
+			return first, nil
 		}
 		PrintLine(cmd.ErrOrStderr(), "The two passphrases differ.")
 	}

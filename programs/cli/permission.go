@@ -48,9 +48,10 @@ func userName(uid int) string {
 // and accepts every directory on a system without them.
 func OwnDirectory(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir)
+	if err != nil {
+		return "", err
 	}
+	dir, err = filepath.EvalSymlinks(dir)
 	if err != nil {
 		return "", err
 	}

@@ -29,8 +29,21 @@ func AsOwner(dir string, work func() error) error {
 	}
 	uid, gid, _ := ownerOf(info)
 	ownGID := os.Getegid()
-	if err := errors.Join(syscall.Setgroups(nil), syscall.Setegid(gid), syscall.Seteuid(uid)); err != nil {
+	if err := become(uid, gid); err != nil {
 		return fmt.Errorf("becoming %s, who owns %s: %w", userName(uid), dir, err)
 	}
-	return errors.Join(work(), syscall.Seteuid(0), syscall.Setegid(ownGID))
+	err := work()
+	// The process returns to root even if the work has failed.
+	return errors.Join(err, syscall.Seteuid(0), syscall.Setegid(ownGID))
+}
+
+// become changes the effective user and group. The user comes last, because only root can change the groups.
+func become(uid, gid int) error {
+	if err := syscall.Setgroups(nil); err != nil {
+		return err
+	}
+	if err := syscall.Setegid(gid); err != nil {
+		return err
+	}
+	return syscall.Seteuid(uid)
 }

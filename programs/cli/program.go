@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -46,7 +45,10 @@ func setUpRoot(root *cobra.Command) {
 		if err := applyDefaults(cmd); err != nil {
 			return err
 		}
-		return cmp.Or(Durations(cmd.Flags()), Given(cmd, strings.Fields(cmd.Annotations[requiredFlags])...))
+		if err := Durations(cmd.Flags()); err != nil {
+			return err
+		}
+		return Given(cmd, strings.Fields(cmd.Annotations[requiredFlags])...)
 	}
 	root.Version = versionText()
 	root.SetVersionTemplate("{{.Version}}")

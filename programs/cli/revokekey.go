@@ -36,8 +36,10 @@ func (w KeyRevocationResult) Took() bool {
 func describeRekeyed(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
 	ctx = client.WithAnnounced(ctx) // The records only say where to look.
 	get := record.GetterOf(ctx, c)
-	records, err := record.UnprovenIDs(get, key)
-	if proven, failed := record.ReadKey(get, key); proven != nil || failed != nil || err != nil || len(records) == 0 {
+	records, listErr := record.UnprovenIDs(get, key)
+	proven, readErr := record.ReadKey(get, key)
+	// The key's own record is skipped only if the node reports that the key has nothing but unproven ones.
+	if proven != nil || readErr != nil || listErr != nil || len(records) == 0 {
 		records = append([]ledger.Hash{key}, records...)
 	}
 	for _, id := range records {
@@ -90,10 +92,12 @@ func (r *Remote) revokeUnverified(ctx context.Context, node string, of *client.C
 		name = ChannelOf(h.Origin)
 	}
 	w := KeyRevocationResult{Node: client.RedactURL(node)}
-	var c *client.Client
-	if c, w.Err = client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait}); w.Err == nil {
-		w.Verdict, w.Err = c.RevokeKey(ctx, of)
+	c, err := client.New(client.Config{Nodes: []string{node}, Channel: name, Wait: r.wait})
+	if err != nil {
+		w.Err = err
+		return w
 	}
+	w.Verdict, w.Err = c.RevokeKey(ctx, of)
 	return w
 }
 

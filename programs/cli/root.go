@@ -22,7 +22,8 @@ func Root(root *cobra.Command) *cobra.Command {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
-			cmd.Args, cmd.RunE = Args(cobra.NoArgs), func(cmd *cobra.Command, _ []string) error {
+			cmd.Args = Args(cobra.NoArgs)
+			cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 				return input.Usage(fmt.Errorf("a shell is missing; see %s --help", cmd.CommandPath()))
 			}
 			cmd.Example = "  source <(" + cmd.CommandPath() + " bash)"
@@ -48,7 +49,10 @@ func Durations(flags *pflag.FlagSet) (err error) {
 func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, a []string) error {
 		err := check(cmd, a)
-		if _, wrapped := errors.AsType[input.UsageError](err); err == nil || wrapped {
+		if err == nil {
+			return nil
+		}
+		if _, wrapped := errors.AsType[input.UsageError](err); wrapped {
 			return err
 		}
 		if cmd.HasSubCommands() && len(a) > 0 {

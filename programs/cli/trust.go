@@ -26,8 +26,11 @@ func ReadTrust(policy, members string) (*verify.Trust, error) {
 		return nil, err
 	}
 	t, err := verify.NewTrust(p, time.Now())
-	if err != nil || members == "" {
-		return t, err
+	if err != nil {
+		return nil, err
+	}
+	if members == "" {
+		return t, nil
 	}
 	raw, err := input.ReadSmall(members, ledger.MaxMemberChain)
 	if err != nil {

@@ -41,10 +41,13 @@ func List[T any](
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) ([]T, error) {
 		if in.Paging().Limit > 0 {
 			page, err := admin.Post[admin.Page[T]](ctx, api, path, in)
+			if err != nil {
+				return nil, err
+			}
 			if page.Next != "" {
 				cli.PrintLine(cmd.ErrOrStderr(), "For the next page, add --after %s", page.Next)
 			}
-			return page.Items, err
+			return page.Items, nil
 		}
 		all := []T{}
 		for item, err := range admin.Items[T](ctx, api, path, in) {

@@ -121,26 +121,47 @@ ends all of the app's logins for good.
 		var err error
 		if cli.ListGiven(cmd.Flags(), "redirect", "post-logout-redirect", "operator") {
 			old, err = admin.Post[oidc.Client](ctx, api, signin.AppsPath+"/show", signin.AppRequest{ID: args[0]})
+			if err != nil {
+				return old, err
+			}
 			api = api.IfUnchanged(old.Registration)
 		}
-		list := func(flag string, items []string, whenEmpty ...string) *[]string {
-			if err != nil || !cli.ListGiven(cmd.Flags(), flag) {
-				return nil
-			}
-			items, err = cli.ChangeList(cmd.Flags(), flag, items, whenEmpty...)
-			return &items
+		u := oidc.Update{
+			ID:                   args[0],
+			Name:                 r.Name,
+			IDTokenAlg:           r.IDTokenAlg,
+			CIBA:                 ifGiven(cmd, "ciba", r.CIBA),
+			SIMSwap:              ifGiven(cmd, "sim-swap", r.SIMSwap),
+			Exempt:               ifGiven(cmd, "exempt", r.Exempt),
+			Group:                ifGiven(cmd, "group", r.Group),
+			BackchannelLogoutURI: ifGiven(cmd, "backchannel-logout", r.BackchannelLogoutURI),
 		}
-		u := oidc.Update{ID: args[0], Name: r.Name, IDTokenAlg: r.IDTokenAlg, CIBA: ifGiven(cmd, "ciba", r.CIBA),
-			SIMSwap: ifGiven(cmd, "sim-swap", r.SIMSwap), Exempt: ifGiven(cmd, "exempt", r.Exempt),
-			Operators: list("operator", nil, old.Admits...), Group: ifGiven(cmd, "group", r.Group),
-			RedirectURIs:           list("redirect", old.RedirectURIs),
-			PostLogoutRedirectURIs: list("post-logout-redirect", old.PostLogoutRedirectURIs),
-			BackchannelLogoutURI:   ifGiven(cmd, "backchannel-logout", r.BackchannelLogoutURI)}
+		u.Operators, err = changedList(cmd, "operator", nil, old.Admits...)
+		if err != nil {
+			return old, err
+		}
+		u.RedirectURIs, err = changedList(cmd, "redirect", old.RedirectURIs)
+		if err != nil {
+			return old, err
+		}
+		u.PostLogoutRedirectURIs, err = changedList(cmd, "post-logout-redirect", old.PostLogoutRedirectURIs)
 		if err != nil {
 			return old, err
 		}
 		return admin.Post[oidc.Client](ctx, api, signin.AppsPath+"/update", u)
 	}, showApp)
+}
+
+// changedList returns the result of [cli.ChangeList], or nil if the command line does not change that list.
+func changedList(cmd *cobra.Command, flag string, items []string, whenEmpty ...string) (*[]string, error) {
+	if !cli.ListGiven(cmd.Flags(), flag) {
+		return nil, nil
+	}
+	items, err := cli.ChangeList(cmd.Flags(), flag, items, whenEmpty...)
+	if err != nil {
+		return nil, err
+	}
+	return &items, nil
 }
 
 // ifGiven returns the value of a flag, or nil if the command line does not have that flag.

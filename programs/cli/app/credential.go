@@ -71,10 +71,13 @@ answer, the command keeps that operator's earlier proof and exits with 3.`,
 				return nil, err
 			}
 			results, err := updateIssuers(cmd.Context(), nodes, policy, names, *file)
-			if err == nil && slices.ContainsFunc(results, func(r fetched) bool { return r.Status == "failed" }) {
-				err = cli.AfterResult(cli.Exit(cli.ExitUnknown))
+			if err != nil {
+				return nil, err
 			}
-			return results, err
+			if slices.ContainsFunc(results, func(r fetched) bool { return r.Status == "failed" }) {
+				return results, cli.AfterResult(cli.Exit(cli.ExitUnknown))
+			}
+			return results, nil
 		}, cli.Rows([]string{"OPERATOR", "STATUS", "DETAIL"}, func(r fetched) []any {
 			return []any{r.Operator, r.Status, r.Detail}
 		}))
@@ -83,8 +86,11 @@ answer, the command keeps that operator's earlier proof and exits with 3.`,
 // operators returns the names of the active operators, or checks that the given ones are among them.
 func operators(ctx context.Context, nodes *client.Client, only []string) ([]string, error) {
 	active, err := registry.ActiveOperators(ctx, nodes)
-	if err != nil || len(only) == 0 {
-		return active, err
+	if err != nil {
+		return nil, err
+	}
+	if len(only) == 0 {
+		return active, nil
 	}
 	for _, name := range only {
 		if !slices.Contains(active, name) {

@@ -136,21 +136,32 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 	if a.cfg.Samples == 0 {
 		a.cfg.Samples = -1
 	}
-	a.cfg.FS, a.cfg.Policy, a.cfg.Channel, a.cfg.Nodes = vfs.Default, p, cli.ChannelOf(p.Origin), a.Nodes
+	a.cfg.FS = vfs.Default
+	a.cfg.Policy = p
+	a.cfg.Channel = cli.ChannelOf(p.Origin)
+	a.cfg.Nodes = a.Nodes
 	a.cfg.StandIns = keeper.StandIns
 	auditor, err := audit.Open(a.cfg)
 	if err != nil {
 		return usageUnlessCoded(err)
 	}
 	if a.once {
-		if err = auditor.Round(ctx); err == nil {
-			_ = keeper.RenewDaily(ctx) // for the next run; an alarm announces the expiry
-			err = a.finishRound(auditor, out)
-		}
+		err = a.auditOnce(ctx, keeper, auditor, out)
 	} else {
 		err = a.keepAuditing(ctx, keeper, auditor)
 	}
 	return errors.Join(err, auditor.Close())
+}
+
+// auditOnce runs a single round and prints its report.
+func (a *auditRun) auditOnce(
+	ctx context.Context, keeper *trustpolicy.Keeper, auditor *audit.Auditor, out io.Writer,
+) error {
+	if err := auditor.Round(ctx); err != nil {
+		return err
+	}
+	_ = keeper.RenewDaily(ctx) // for the next run; an alarm announces the expiry
+	return a.finishRound(auditor, out)
 }
 
 // keepAuditing runs rounds until ctx ends. The auditor is ready once it has finished a round.
@@ -226,11 +237,14 @@ func (a *auditRun) finishRound(auditor *audit.Auditor, out io.Writer) error {
 		return err
 	}
 	r, err := auditor.Report()
-	var text []byte
-	if err == nil {
-		text, err = reportBytes(r, a.json)
+	if errors.Is(err, audit.ErrEmpty) {
+		return cli.NoIf(len(auditor.OpenAlarms()) > 0)
 	}
-	if err != nil && !errors.Is(err, audit.ErrEmpty) {
+	if err != nil {
+		return err
+	}
+	text, err := reportBytes(r, a.json)
+	if err != nil {
 		return err
 	}
 	_, _ = out.Write(text) // The exit code reports the alarms even if the reader has closed the pipe.
@@ -242,7 +256,10 @@ func reportBytes(r *audit.Report, asJSON bool) ([]byte, error) {
 		return reportText(r), nil
 	}
 	raw, err := json.MarshalIndent(r, "", "  ")
-	return append(raw, '\n'), err
+	if err != nil {
+		return nil, err
+	}
+	return append(raw, '\n'), nil
 }
 
 func newAuditShow() *cobra.Command {

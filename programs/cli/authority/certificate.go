@@ -160,8 +160,11 @@ still get a new one.`,
 	cli.Irreversible(cmd, "This revokes the certificate ARGS permanently.")
 	return admincmd.Call(cmd, "/admin/certificates/revoke", &in, func(args []string) error {
 		code, err := input.Named("reason", *why, input.RevocationReasons)
+		if err != nil {
+			return err
+		}
 		in.Serial = args[0]
 		in.Reason = int(code)
-		return err
+		return nil
 	}, cli.Line(func(r enroll.Record) string { return fmt.Sprintf("revoked  %s", r.Serial) }))
 }

@@ -125,6 +125,9 @@ func changeNetworks(f *pflag.FlagSet, old []netip.Prefix) (networks []netip.Pref
 		texts = append(texts, network.String())
 	}
 	texts, err = cli.ChangeList(f, "challenge-network", texts)
+	if err != nil {
+		return nil, err
+	}
 	for _, text := range texts {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -133,7 +136,7 @@ func changeNetworks(f *pflag.FlagSet, old []netip.Prefix) (networks []netip.Pref
 		}
 		networks = append(networks, network)
 	}
-	return networks, err
+	return networks, nil
 }
 
 func copyFlag[T any](f *pflag.FlagSet, name string, to *T, value T) {

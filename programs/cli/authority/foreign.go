@@ -51,8 +51,10 @@ func newForeignCA() *cobra.Command {
 			Args:    cobra.ExactArgs(1),
 			Example: "  quorate authority foreign-ca show --service admin.json outside",
 		},
-			"/admin/foreign-cas/show", &name, func(args []string) error { name.CA = foreignName(args[0]); return nil },
-			showForeignCA),
+			"/admin/foreign-cas/show", &name, func(args []string) error {
+				name.CA = foreignName(args[0])
+				return nil
+			}, showForeignCA),
 		newForeignRemove(&cobra.Command{
 			Use:     "remove NAME",
 			Short:   "Remove a foreign CA with its delivery notes",
@@ -165,10 +167,13 @@ func changeCertificates(f *pflag.FlagSet, old, added [][]byte) (next [][]byte, e
 		}
 	}
 	hashes, err = cli.ChangeList(f, "certificate", hashes)
+	if err != nil {
+		return nil, err
+	}
 	for _, hash := range hashes {
 		next = append(next, byHash[hash])
 	}
-	return next, err
+	return next, nil
 }
 
 // chainCRLs stands for the CRLs that the devices' chains name. The service follows those if a CA lists no CRL.
@@ -180,9 +185,12 @@ func changeCRLs(f *pflag.FlagSet, old []string) ([]string, error) {
 		old = []string{chainCRLs}
 	}
 	urls, err := cli.ChangeList(f, "crl", slices.DeleteFunc(old, func(url string) bool { return url == foreign.NoCRL }))
-	switch {
-	case err != nil || slices.Equal(urls, []string{chainCRLs}):
+	if err != nil {
 		return nil, err
+	}
+	switch {
+	case slices.Equal(urls, []string{chainCRLs}):
+		return nil, nil // An empty list stands for the CRLs in the chains.
 	case slices.Contains(urls, chainCRLs):
 		return nil, input.Usage(errors.New("the service follows either the CRLs in the devices' chains or a list of URLs; remove one of them, such as with --remove-crl " + chainCRLs))
 	case len(urls) == 0:
@@ -239,16 +247,21 @@ name.`,
 		}
 		defer file.Close()
 		entries, err := foreign.ReadNote(file, args[1])
+		if err != nil {
+			return foreign.Note{}, err
+		}
 		part.CA = foreignName(args[0])
 		part.Name = filepath.Base(args[1])
-		for rest := entries; err == nil && len(rest) > 0; rest = rest[len(part.Entries):] {
+		for rest := entries; len(rest) > 0; rest = rest[len(part.Entries):] {
 			var out operator.NoteImport
 			part.Entries = rest[:min(len(rest), foreign.PartSize)]
 			part.Last = len(rest) <= foreign.PartSize
-			err = api.Call(ctx, http.MethodPost, "/admin/delivery-notes/import", part, &out)
+			if err := api.Call(ctx, http.MethodPost, "/admin/delivery-notes/import", part, &out); err != nil {
+				return foreign.Note{}, err
+			}
 			part.Import = out.Import
 		}
-		return foreign.Note{CA: part.CA, Name: part.Name, Entries: len(entries)}, err
+		return foreign.Note{CA: part.CA, Name: part.Name, Entries: len(entries)}, nil
 	}, cli.Line(func(n foreign.Note) string {
 		return fmt.Sprintf("imported %s with %s", n.Name, cli.Count(n.Entries, "device"))
 	}))

@@ -84,10 +84,13 @@ func checkUnrevoked(ctx context.Context, api *admin.Client, id string) error {
 		return nil
 	}
 	c, err := admin.Post[enroll.Credential](ctx, api, "/admin/enrolment/credentials/show", operator.IDRequest{ID: id})
-	if err == nil && c.Status == enroll.CredentialRevoked {
+	if err != nil {
+		return err
+	}
+	if c.Status == enroll.CredentialRevoked {
 		return reason.New(reason.CredentialRefused, "credential %s is revoked; add another one", id)
 	}
-	return err
+	return nil
 }
 
 // runImport imports items. It shows the progress of checking them on stderr, and then that of storing them.
@@ -131,11 +134,14 @@ func runImport(
 	result.Revocations = p.Revocations
 	result.Findings = p.Findings
 	status, err := service.Status(ctx)
+	if err != nil {
+		return result, err
+	}
 	for _, i := range status.Issuers {
 		result.CRLs = append(result.CRLs, i.CRL)
 	}
 	result.URLs = status.URLs
-	return result, err
+	return result, nil
 }
 
 func showImport(w io.Writer, r *importResult) error {

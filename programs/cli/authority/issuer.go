@@ -151,9 +151,11 @@ func (r issuerRequest) sign(
 	cmd *cobra.Command, cfg *operator.Config, old *x509.Certificate,
 ) (der []byte, key crypto.Signer, err error) {
 	if r.name == "" {
-		if key, err = keystore.Open(r.key); err == nil {
-			der, err = authority.NewRenewalCSR(old, key)
+		key, err = keystore.Open(r.key)
+		if err != nil {
+			return nil, nil, err
 		}
+		der, err = authority.NewRenewalCSR(old, key)
 		return der, key, err
 	}
 	if key, err = cli.EnsureKey(cmd, r.key); err != nil {
@@ -212,10 +214,10 @@ sign".`,
 				return info, err
 			}
 			signer, err := openIssuerKey(key)
-			if err == nil {
-				err = operator.CheckIssuer(cfg, chain, signer, time.Now)
-			}
 			if err != nil {
+				return info, input.Usage(err)
+			}
+			if err := operator.CheckIssuer(cfg, chain, signer, time.Now); err != nil {
 				return info, input.Usage(err)
 			}
 			in := issuers.NewIssuer{Key: keyName(cfg.Dir, key)}

@@ -139,13 +139,17 @@ func offlineCommand(
 			return nil, input.Usage(err)
 		}
 		files, err := run(&root, args)
-		summary := cli.Summarise(map[string][]string{"files": {}}, "The checks have passed. Nothing was written.")
-		if err == nil {
-			if summary, err = writeFiles(files...); err != nil {
+		var summary *cli.Summary
+		switch {
+		case errors.Is(err, errDryRun):
+			summary = cli.Summarise(map[string][]string{"files": {}}, "The checks have passed. Nothing was written.")
+		case err != nil:
+			return nil, input.Usage(err)
+		default:
+			summary, err = writeFiles(files...)
+			if err != nil {
 				return nil, err
 			}
-		} else if !errors.Is(err, errDryRun) {
-			return nil, input.Usage(err)
 		}
 		if withURL {
 			summary.Add(`The certificates that this root signs name its CRL. If "quorate authority root list" shows`)

@@ -1,7 +1,6 @@
 package authority
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,11 +114,14 @@ func sourceFlags(cmd *cobra.Command, source *operator.TemplateSource, kind autho
 			return nil
 		}
 		text, err := input.ReadSmall(source.File, authority.MaxText)
-		source.Text = string(text)
-		if err == nil && len(text) == 0 {
-			err = input.Usage(fmt.Errorf("%s is empty", source.File))
+		if err != nil {
+			return err
 		}
-		return err
+		if len(text) == 0 {
+			return input.Usage(fmt.Errorf("%s is empty", source.File))
+		}
+		source.Text = string(text)
+		return nil
 	}
 }
 
@@ -137,12 +139,17 @@ func newTemplateChange(verb string, cmd *cobra.Command) *cobra.Command {
 		}
 		if verb == "update" && cli.ListGiven(cmd.Flags(), "key-type") {
 			name := operator.TemplateName{Name: source.Name}
-			if t, err = admin.Post[catalog.Template](ctx, api, "/admin/templates/show", name); err == nil {
-				api = api.IfUnchanged(t.Keys)
-				source.Keys, err = cli.ChangeList(cmd.Flags(), "key-type", nil, t.Keys...)
+			t, err = admin.Post[catalog.Template](ctx, api, "/admin/templates/show", name)
+			if err != nil {
+				return t, err
+			}
+			api = api.IfUnchanged(t.Keys)
+			source.Keys, err = cli.ChangeList(cmd.Flags(), "key-type", nil, t.Keys...)
+			if err != nil {
+				return t, err
 			}
 		}
-		if err := cmp.Or(err, complete()); err != nil {
+		if err := complete(); err != nil {
 			return t, err
 		}
 		return admin.Post[catalog.Template](ctx, api, "/admin/templates/"+verb, source)

@@ -81,8 +81,8 @@ docs/guides/backups.md.`,
 		}
 		cfg.Confirm = func(p *backup.Plan) error { return confirm(cmd, p, sole) }
 		cfg.Governance = func() (ledger.Signer, error) {
-			key, _, err := input.ReadSigner(cmp.Or(signer,
-				filepath.Join(filepath.Dir(cfg.Config), installation.GovernanceKey)))
+			name := cmp.Or(signer, filepath.Join(filepath.Dir(cfg.Config), installation.GovernanceKey))
+			key, _, err := input.ReadSigner(name)
 			return key, err
 		}
 		if cfg.Policies, err = cli.SavedPolicies(cmd.Context()); err != nil {
@@ -115,11 +115,7 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	if r.EndAccess {
 		file, tokenErr = r.newAdminFile(ctx)
 	}
-	name, err := r.updateContext(ctx, file)
-	if name == "" && err == nil {
-		name, err = r.saveContext(ctx)
-		r.nodeOnly = cfg.Service != nil && r.AdminFile == ""
-	}
+	name, err := r.updateOrSaveContext(ctx, file)
 	if tokenErr != nil {
 		return errors.Join(err, fmt.Errorf("%w; run %s", tokenErr, r.recoverCommand()))
 	}
@@ -132,6 +128,19 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	}
 	r.PolicyExpired, err = cli.RenewExpiredContext(ctx, name, r.SoleMember)
 	return err
+}
+
+// updateOrSaveContext updates the installation's context, or saves one if there is none. It returns the context's name.
+func (r *restored) updateOrSaveContext(ctx context.Context, file admin.File) (string, error) {
+	name, err := r.updateContext(ctx, file)
+	if err != nil {
+		return "", err
+	}
+	if name != "" {
+		return name, nil
+	}
+	r.nodeOnly = r.Config.Service != nil && r.AdminFile == ""
+	return r.saveContext(ctx)
 }
 
 // newAdminFile gives the first admin a new token, writes it into the folder, and sets r.AdminFile.
@@ -161,6 +170,9 @@ func (r *restored) recoverCommand() string {
 // context must have an admin file of the same service, which gets the token.
 func (r *restored) updateContext(ctx context.Context, fresh admin.File) (name string, _ error) {
 	contexts, err := cli.SavedContexts(ctx)
+	if err != nil {
+		return "", err
+	}
 	for _, c := range contexts {
 		var old admin.File
 		seen, _ := r.Config.Node.SeenInPolicies(c.Policy) // The restore has read it.
@@ -172,21 +184,23 @@ func (r *restored) updateContext(ctx context.Context, fresh admin.File) (name st
 			return c.Name, r.writeAdminFile(old, c.Service)
 		}
 	}
-	return "", err
+	return "", nil
 }
 
 // writeAdminFile writes an admin file, and keeps a copy of the one that it replaces.
 func (r *restored) writeAdminFile(file admin.File, path string) error {
 	old, err := os.ReadFile(path)
-	if err == nil {
-		aside := recovery.AsideName(path, "restore")
-		if err = durable.Create(aside, old, 0o600); err == nil {
-			r.Aside = append(r.Aside, aside)
-		}
+	if errors.Is(err, os.ErrNotExist) {
+		return file.Write(path)
 	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err != nil {
 		return err
 	}
+	aside := recovery.AsideName(path, "restore")
+	if err := durable.Create(aside, old, 0o600); err != nil {
+		return err
+	}
+	r.Aside = append(r.Aside, aside)
 	return file.Write(path)
 }
 

@@ -40,10 +40,12 @@ func (l *listing) withRows(cmd *cobra.Command, use func(*batch.Rows) error) (err
 		rows, err = batch.ReadCSV(cmd.InOrStdin())
 	default:
 		var f *os.File
-		if f, err = os.Open(l.csv); err == nil {
-			defer f.Close()
-			rows, err = batch.ReadCSV(f)
+		f, err = os.Open(l.csv)
+		if err != nil {
+			return input.BadFlag(flag, "%w", err)
 		}
+		defer f.Close()
+		rows, err = batch.ReadCSV(f)
 	}
 	if err != nil {
 		return input.BadFlag(flag, "%w", err)
@@ -89,8 +91,11 @@ func (a *approving) with(
 	} else if err := a.Check(); err != nil {
 		return err
 	}
+	if err := distinct(path, a.Offer, r.path); err != nil {
+		return err
+	}
 	c, err := a.Client()
-	if err = cmp.Or(distinct(path, a.Offer, r.path), err); err != nil {
+	if err != nil {
 		return err
 	}
 	s, err := a.OpenWith(r.cmd, c)
@@ -144,7 +149,8 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 		return err
 	}
 	r.progress.Stop()
-	r.summary.Rework, r.summary.Contents = v, fmt.Sprintf("%x", v.Approval.Root)
+	r.summary.Rework = v
+	r.summary.Contents = fmt.Sprintf("%x", v.Approval.Root)
 	fmt.Fprintf(r.out,
 		"batch %s  contents %s\nreplaces the keys of %s; other organisations hold %d, and %d lose their activation\n",
 		f.ID(), r.summary.Contents, cli.Count(v.Replaced, "device"), v.Sold, v.Activated)
@@ -182,8 +188,11 @@ certificates in the directory NAME.removed, and prints the command with which th
 	l.listFlags(cmd)
 	cmd.Flags().StringVar(&signer, "signer", "", "the batch's line key: a file or a KMS URI")
 	return reportCommand(cli.YesFlag(cli.Require(cmd, "signer")), func(r *report, args []string) error {
+		if err := distinct(args[0], r.path, l.csv); err != nil {
+			return err
+		}
 		only, err := l.selection(cmd)
-		if err = cmp.Or(distinct(args[0], r.path, l.csv), err); err != nil {
+		if err != nil {
 			return err
 		}
 		return withBatch(args[0], func(f *batch.File) error { return remove(r, f, args[0], signer, only) })

@@ -124,7 +124,10 @@ exit code is then 1. No existing batch or archive is overwritten.`,
 }
 
 func (m *making) run(r *report, _ []string) error {
-	if err := cmp.Or(distinct(m.out, m.keys, r.path, m.csv, m.passphraseFile), absent(m.out, m.keys)); err != nil {
+	if err := distinct(m.out, m.keys, r.path, m.csv, m.passphraseFile); err != nil {
+		return err
+	}
+	if err := absent(m.out, m.keys); err != nil {
 		return err
 	}
 	cfg, err := m.config(r.cmd)
@@ -159,7 +162,10 @@ func (m *making) generate(r *report, rows *batch.Rows, cfg batch.MakeConfig, rec
 			return nil, err
 		}
 		cfg.KeyArchive = encrypted
-		return []*output{keys}, cmp.Or(batch.Make(r.cmd.Context(), w, rows, cfg, r.add), encrypted.Close())
+		if err := batch.Make(r.cmd.Context(), w, rows, cfg, r.add); err != nil {
+			return nil, err
+		}
+		return []*output{keys}, encrypted.Close()
 	})
 }
 
@@ -205,5 +211,8 @@ func (m *making) encryption() ([]age.Recipient, error) {
 	}
 	line, _, _ := strings.Cut(string(data), "\n")
 	r, err := age.NewScryptRecipient(strings.TrimSuffix(line, "\r"))
-	return []age.Recipient{r}, err
+	if err != nil {
+		return nil, err
+	}
+	return []age.Recipient{r}, nil
 }

@@ -40,14 +40,22 @@ func create(path string, mode fs.FileMode) (*output, error) {
 	return o, nil
 }
 
+// syncAndClose writes the buffer to the disk. It closes the file even if that fails.
+func (o *output) syncAndClose() (err error) {
+	defer func() { err = errors.Join(err, o.f.Close()) }()
+	if err := o.Flush(); err != nil {
+		return err
+	}
+	if o.direct {
+		return nil
+	}
+	return o.f.Sync()
+}
+
 // commit makes the files durable, and then gives them their names in order.
 func commit(outputs ...*output) error {
 	for _, o := range outputs {
-		err := o.Flush()
-		if err == nil && !o.direct {
-			err = o.f.Sync()
-		}
-		if err := errors.Join(err, o.f.Close()); err != nil {
+		if err := o.syncAndClose(); err != nil {
 			return err
 		}
 	}

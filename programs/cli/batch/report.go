@@ -210,7 +210,9 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 		}
 	}
 	s := &r.summary
-	s.Result, s.Items, s.Refused = r.success, r.progress.Done(), r.refused
+	s.Result = r.success
+	s.Items = r.progress.Done()
+	s.Refused = r.refused
 	s.Succeeded = r.counts[reason.Accepted]
 	s.AlreadyPublished = r.counts[reason.AlreadyPublished]
 	line := fmt.Sprintf("%s: %d %s", cli.Count(s.Items, "item"), s.Succeeded, r.success)
@@ -232,10 +234,10 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	for _, line := range r.last {
 		totals.Add("%s", line)
 	}
-	if err == nil && r.refused+s.NotGood > 0 {
-		err = cli.Exit(cli.ExitNo)
+	if err != nil {
+		return totals, cli.AfterResult(err)
 	}
-	return totals, cli.AfterResult(err)
+	return totals, cli.NoIf(r.refused+s.NotGood > 0)
 }
 
 // A Refusal is a row of a report whose item was refused.

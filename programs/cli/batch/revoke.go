@@ -213,7 +213,8 @@ func (x *recalling) connect() error {
 
 // newRecall reads the selected boards.
 func (x *recalling) newRecall() (*batch.Recall, error) {
-	ctx, boards := x.session.Ctx, batch.NewBoards(x.session.Client, x.owner, x.only)
+	ctx := x.session.Ctx
+	boards := batch.NewBoards(x.session.Client, x.owner, x.only)
 	for _, l := range x.lots {
 		var err error
 		if l.path == "" {
@@ -257,8 +258,11 @@ func (x *recalling) recallSerials() error {
 		return nil
 	}
 	bodies, err := recall.Plan(s.Ctx, r.add)
-	if err != nil || x.dryRun {
+	if err != nil {
 		return err
+	}
+	if x.dryRun {
+		return nil
 	}
 	if len(bodies) == 0 && r.refused == 0 {
 		r.success = "revoked"

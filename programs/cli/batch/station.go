@@ -75,7 +75,10 @@ func clientCommand(
 		}
 		defer store.Close()
 		clients, err := run(store, cmd.Context(), cmp.Or(args...))
-		return append([]station.Client{}, clients...), err
+		if err != nil {
+			return nil, err
+		}
+		return append([]station.Client{}, clients...), nil
 	}, func(w io.Writer, clients []station.Client) error {
 		if len(clients) == 1 && clients[0].Token != "" {
 			_, err := fmt.Fprintln(w, clients[0].Token)

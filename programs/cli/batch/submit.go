@@ -229,9 +229,10 @@ func extract(cmd *cobra.Command, path, dir string, serials []string, emit func(*
 			return input.Usage(err)
 		}
 		name := filepath.Join(dir, url.PathEscape(serial)+".pem")
-		err := cmp.Or(input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)),
-			input.WriteNamed(name+".tlog-proof", r.Proof))
-		if err != nil {
+		if err := input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)); err != nil {
+			return err
+		}
+		if err := input.WriteNamed(name+".tlog-proof", r.Proof); err != nil {
 			return err
 		}
 		return emit(cli.Summarise(map[string]string{

@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -52,8 +51,11 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 		if t.Offer == "" && !t.dryRun {
 			return input.Usage(errors.New("--offer is missing"))
 		}
+		if err := distinct(r.path, t.csv); err != nil {
+			return err
+		}
 		only, err := t.selection(cmd)
-		if err = cmp.Or(distinct(r.path, t.csv), err); err != nil {
+		if err != nil {
 			return err
 		}
 		return t.with(r, args[0], "offered", len(only), func(f *batch.File, s *signing.Session, r *report) error {
@@ -75,8 +77,11 @@ func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Sessi
 	}
 	bodies, err := batch.Transfers(s.Ctx, f, cfg, r.add)
 	r.progress.Stop()
-	if err != nil || t.dryRun {
+	if err != nil {
 		return err
+	}
+	if t.dryRun {
+		return nil
 	}
 	if len(bodies) == 0 {
 		return emptyError(t.Offer)
@@ -139,7 +144,10 @@ Only the recipient's keys can accept. The sender's admins sign with "quorate sig
 	cmd.Flags().StringArrayVar(&a.signers, "signer", nil, "an admin key or service key; may be repeated")
 	cmd.Flags().BoolVar(&a.show, "show", false, "show the offer without signing it")
 	return reportCommand(cli.YesFlag(cmd), func(r *report, args []string) error {
-		if err := cmp.Or(cli.ExactlyOne(cmd, "signer", "show"), distinct(args[0], r.path)); err != nil {
+		if err := cli.ExactlyOne(cmd, "signer", "show"); err != nil {
+			return err
+		}
+		if err := distinct(args[0], r.path); err != nil {
 			return err
 		}
 		return a.run(r, args[0])
@@ -172,11 +180,11 @@ func (a *accepting) run(r *report, path string) error {
 		return err
 	}
 	about := Summary{To: to.Name, Expires: f.Expires.UTC(), Missing: hexIDs(without(f.Missing(), keys))}
-	if n := len(f.Operations); !a.show && len(about.Missing) > 0 {
+	if !a.show && len(about.Missing) > 0 {
 		about.File = path
 		about.Result = "signed"
-		about.Items = n
-		about.Succeeded = n
+		about.Items = len(f.Operations)
+		about.Succeeded = len(f.Operations)
 		r.result = cli.Summarise(about, "%s now has your signature; pass it on", path)
 		return review.Sign(keys)
 	}

@@ -102,11 +102,14 @@ func (x *changing) inAdvance(ctx context.Context, t *cli.Tally, owner ledger.Org
 			return err
 		}
 		res, err := x.c.Operate(ctx, bodies, ledger.EachAlone, time.Now(), x.keys...)
-		for i, each := 0, len(bodies)/len(part); i < len(part) && err == nil; i++ {
-			err = x.reportAdvance(t, owner, part[i], res.Verdicts[i*each:][:each])
-		}
 		if err != nil {
 			return err
+		}
+		each := len(bodies) / len(part)
+		for i, it := range part {
+			if err := x.reportAdvance(t, owner, it, res.Verdicts[i*each:][:each]); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -62,7 +62,7 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	if action == ledger.Revoke {
 		more = revokeDeviceHelp
 		scope := cmd.Flags().Lookup("scope")
-		scope.Usage = scope.Usage + " (default: key for a device, and otherwise certificate)"
+		scope.Usage += " (default: key for a device, and otherwise certificate)"
 		scope.DefValue = ""
 		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	}
@@ -73,7 +73,7 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	cmd.Example = "  quorate cert " + verb + " --signer admin-1.key --signer admin-2.key acme-cells/ACME-000001"
 	if action == ledger.Revoke {
 		cmd.Args = cobra.ArbitraryArgs
-		cmd.Long = cmd.Long + revokeKeyHelp
+		cmd.Long += revokeKeyHelp
 		cmd.Example += "\n  quorate cert revoke --node http://127.0.0.1:8440 --signer found.pem"
 	}
 	cmd.Args = cli.Args(cmd.Args)

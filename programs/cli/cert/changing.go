@@ -197,7 +197,9 @@ func (x *changing) keepStopped(ctx context.Context, devices []changedIdentity) {
 	for i, d := range devices {
 		if err != nil {
 			x.unfinished[d.name] = fmt.Errorf(problem, d.name, err)
-		} else if code := result.Verdicts[i].Code; code != reason.Accepted {
+			continue
+		}
+		if code := result.Verdicts[i].Code; code != reason.Accepted {
 			x.unfinished[d.name] = fmt.Errorf(problem, d.name, reason.New(code, ""))
 		}
 	}
@@ -271,7 +273,8 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		return err
 	}
 	var changes []client.StatusChange
-	done, keys := map[uint64]client.Changed{}, map[uint64]ledger.Hash{} // keys omits operator certificates
+	done := map[uint64]client.Changed{}
+	keys := map[uint64]ledger.Hash{} // without operator certificates
 	for i, p := range places {
 		if p.Found == nil {
 			continue

@@ -1,7 +1,6 @@
 package cert
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -83,7 +82,8 @@ func (q *historyQuery) run(cmd *cobra.Command, arg string) error {
 
 // resolve starts a history with the certificate or the device that arg names.
 func (q *historyQuery) resolve(ctx context.Context, c *client.Client, arg string) (h history, err error) {
-	switch names := (&cli.Resolver{Client: c}); {
+	names := &cli.Resolver{Client: c}
+	switch {
 	case q.org != "":
 		h.device, err = names.BySerial(ctx, q.org, arg)
 	case cli.IsDeviceName(ctx, arg):
@@ -95,10 +95,13 @@ func (q *historyQuery) resolve(ctx context.Context, c *client.Client, arg string
 		h.der, err = input.ReadCertificate(arg)
 		return h, err
 	}
-	if err == nil && !h.device.Foreign() {
+	if err != nil {
+		return h, err
+	}
+	if !h.device.Foreign() {
 		h.der = cli.CertificateAt(h.device, cli.CurrentCertificate(h.device, time.Now()))
 	}
-	return h, err
+	return h, nil
 }
 
 // show completes a history, prints it, and returns the command's result.
@@ -147,8 +150,10 @@ func (h *history) fetch(ctx context.Context, c *client.Client) (err error) {
 		return nil
 	}
 	if h.certificate, err = c.CertificateHistory(ctx, h.der); err != nil {
-		_, unread := profile.Read(h.der)
-		return cmp.Or(unread, err)
+		if _, readErr := profile.Read(h.der); readErr != nil {
+			return readErr // A malformed certificate is the better explanation.
+		}
+		return err
 	}
 	if h.certificate.Published == nil {
 		if err := h.confirmAbsence(ctx, c); err != nil {
@@ -175,8 +180,12 @@ func (h *history) confirmAbsence(ctx context.Context, c *client.Client) error {
 	if h.lookup.Found == nil {
 		return nil
 	}
-	if h.certificate, err = c.CertificateHistory(ctx, h.der); err != nil || h.certificate.Published != nil {
+	h.certificate, err = c.CertificateHistory(ctx, h.der)
+	if err != nil {
 		return err
+	}
+	if h.certificate.Published != nil {
+		return nil
 	}
 	return reason.New(reason.AnswerNotTrusted,
 		"a node reports that the certificate is not published, but it is at log index %d; try again",
@@ -195,15 +204,21 @@ func (h *history) verdict(now time.Time, maxAge time.Duration) error {
 			_, err := profile.Read(h.der)
 			return err
 		}
-		return cmp.Or(verify.Verdict(c.Published, c.Verified, h.der, now, maxAge), stale)
+		if err := verify.Verdict(c.Published, c.Verified, h.der, now, maxAge); err != nil {
+			return err
+		}
+		return stale
+	}
+	if stale != nil {
+		return stale
 	}
 	switch h.device.Certificates[len(h.device.Certificates)-1].Status {
 	case ledger.Good:
-		return stale
+		return nil
 	case ledger.Suspended:
-		return cmp.Or[error](stale, reason.New(reason.SuspendedCert, ""))
+		return reason.New(reason.SuspendedCert, "")
 	}
-	return cmp.Or[error](stale, reason.New(reason.RevokedCertificate, ""))
+	return reason.New(reason.RevokedCertificate, "")
 }
 
 // isSubject reports whether the log entry at index published the certificate that the history is about.

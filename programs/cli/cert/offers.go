@@ -28,15 +28,22 @@ func (x *changing) offer(cmd *cobra.Command, names []string) error {
 			return err
 		}
 		change, party, identity, err := x.offered(cmd.Context(), it)
-		all := [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
-		if owner, ok := x.advanceOwner(isUnknown(err)); ok {
+		owner, inAdvance := x.advanceOwner(isUnknown(err))
+		var all [][]byte
+		switch {
+		case inAdvance:
 			party = owner
 			all, err = x.advanceBodies(cmd.Context(), owner, it)
-		} else if identity && change.Action == ledger.Revoke && change.SPKI == nil {
-			revoked = append(revoked, client.KeyQuery{Key: change.Target})
-		}
-		if err != nil {
+			if err != nil {
+				return err
+			}
+		case err != nil:
 			return err
+		default:
+			all = [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
+			if identity && change.Action == ledger.Revoke && change.SPKI == nil {
+				revoked = append(revoked, client.KeyQuery{Key: change.Target})
+			}
 		}
 		if x.change.Action != ledger.Revoke {
 			// Only a recall may mix effects, and a key's status covers its certificate.
@@ -72,8 +79,11 @@ func (x *changing) offered(
 		party = *found.Effects.Owner
 	}
 	c, err := x.changeOf(it, found.Published)
-	if err != nil || c.Scope != ledger.ScopeCustody {
-		return c.StatusChange, party, found.Profile != ledger.OperatorProfile, err
+	if err != nil {
+		return change, party, false, err
+	}
+	if c.Scope != ledger.ScopeCustody {
+		return c.StatusChange, party, found.Profile != ledger.OperatorProfile, nil
 	}
 	if err := x.targetActivation(ctx, &c, it.DER); err != nil {
 		return change, party, false, err
@@ -99,10 +109,13 @@ func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher
 	}
 	s.Keys = append([]ledger.Signer{p.Signer}, p.Countersigners...)
 	var parties []ledger.OrgID
-	if key, err := p.Client.Registry().Key(s.Ctx, p.Signer.KeyID()); err == nil {
-		parties = append(parties, key.Owner)
-	} else if !errors.Is(err, ledger.ErrNotFound) {
+	key, err := p.Client.Registry().Key(s.Ctx, p.Signer.KeyID())
+	switch {
+	case errors.Is(err, ledger.ErrNotFound): // An unregistered signer has no admins.
+	case err != nil:
 		return err
+	default:
+		parties = append(parties, key.Owner)
 	}
 	items, err := cli.Readable(input.ImportCertificate, names, cmd.InOrStdin(), cmd.ErrOrStderr())
 	if err != nil {
@@ -110,10 +123,10 @@ func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher
 	}
 	var bodies [][]byte
 	for it, err := range items {
-		if err == nil {
-			err = check(it)
-		}
 		if err != nil {
+			return err
+		}
+		if err := check(it); err != nil {
 			return err
 		}
 		bodies = append(bodies,

@@ -1,7 +1,6 @@
 package cert
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -80,11 +79,14 @@ func existingSnapshot(p *verify.Trust, path string) (*verify.Snapshot, error) {
 	}
 	defer f.Close()
 	head := make([]byte, len(ledger.SnapshotLine))
-	if n, err := io.ReadFull(f, head); n > 0 && !verify.IsSnapshot(head) {
+	n, err := io.ReadFull(f, head)
+	if n > 0 && !verify.IsSnapshot(head) {
 		return nil, input.Usage(fmt.Errorf("%s exists and is not a snapshot; choose another --out", path))
-	} else if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, nil
-	} else if err != nil { // for example, path is a directory
+	}
+	if err != nil { // for example, path is a directory
 		return nil, input.Usage(err)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -148,12 +150,16 @@ certificates, it prints one object that describes the snapshot.`,
 				return withMemberSetHint(err)
 			}
 			all := describeSnapshot(p, s)
-			err = cli.ShowSummary(out, all)
 			if asJSON && len(a) == 1 {
 				err = json.NewEncoder(cmd.OutOrStdout()).Encode(all)
+			} else {
+				err = cli.ShowSummary(out, all)
 			}
-			if err != nil || len(a) == 1 {
-				return cmp.Or(err, s.Fresh(time.Now(), maxAge))
+			if err != nil {
+				return err
+			}
+			if len(a) == 1 {
+				return s.Fresh(time.Now(), maxAge)
 			}
 			at := cli.ReceiptBeside
 			if receipts != "" {

@@ -44,9 +44,12 @@ type statusQuery struct {
 func (q *statusQuery) begin(ctx context.Context) (err error) {
 	if q.newest {
 		q.c, err = q.c.Newest(ctx)
+		if err != nil {
+			return err
+		}
 		q.names = &cli.Resolver{Client: q.c, Notes: q.names.Notes}
 	}
-	return err
+	return nil
 }
 
 func newStatus() *cobra.Command {

@@ -215,19 +215,26 @@ func issuedBy(
 	ctx context.Context, c *client.Client, issuer, signer string, key ledger.Signer, files []string,
 ) (*ledger.Hash, error) {
 	ctx = client.WithAnnounced(ctx) // The ledger makes the same check.
-	if info, err := os.Stat(files[0]); len(files) == 1 && err == nil && info.Mode().IsRegular() {
+	info, err := os.Stat(files[0])
+	exists := err == nil
+	if len(files) == 1 && exists && info.Mode().IsRegular() {
 		if cert, id, err := ReadIssued(issuer, files[0]); err == nil && ledger.Sum(cert.SPKI) == key.KeyID() {
 			return id, nil // The certificate's own key signs, so no node needs to be asked about it.
 		}
 	}
-	if _, err := c.Registry().EndorsingKey(ctx, key.KeyID()); err == nil {
+	_, err = c.Registry().EndorsingKey(ctx, key.KeyID())
+	if err == nil { // The signer is a line key.
 		raw, err := input.ImportCertificate(issuer)
+		if err != nil {
+			return nil, err
+		}
 		id := ledger.Sum(raw)
-		return &id, err
-	} else if !errors.Is(err, ledger.ErrNotFound) {
+		return &id, nil
+	}
+	if !errors.Is(err, ledger.ErrNotFound) {
 		return nil, err
 	}
-	if info, err := os.Stat(files[0]); len(files) != 1 || files[0] == "-" || err == nil && info.IsDir() {
+	if len(files) != 1 || files[0] == "-" || exists && info.IsDir() {
 		return nil, input.Usage(fmt.Errorf("%s is not a registered line key, so --ca takes only one certificate file",
 			keystore.Redact(signer)))
 	}
@@ -277,12 +284,13 @@ func (s *submission) secondOpinion(it client.Item) {
 	if s.p.CA != nil {
 		return // checkReadable covers CA-issued certificates.
 	}
+	// If the strict parser refuses the certificate, the ledger will do so too, with a reason code.
 	cert, err := profile.Parse(it.DER)
-	if err == nil {
-		err = cert.CheckSelfSignature()
-	}
 	if err != nil {
-		return // The ledger will refuse it with a reason code.
+		return
+	}
+	if err := cert.CheckSelfSignature(); err != nil {
+		return
 	}
 	if err := ca.CheckWithX509(it.DER); err != nil {
 		fmt.Fprintf(s.warn, "quorate: %s: the strict profile accepts it, but %v\n", it.Name, err)

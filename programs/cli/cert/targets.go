@@ -1,7 +1,6 @@
 package cert
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -121,15 +120,20 @@ func (x *changing) changeForeign(ctx context.Context, names []string) error {
 	}
 	if x.s.Offering() {
 		operator, err := input.OrgID(x.foreign[0].Owner)
-		return cmp.Or(err, x.s.WriteOffer(bodies, ledger.EachAlone, operator))
+		if err != nil {
+			return err
+		}
+		return x.s.WriteOffer(bodies, ledger.EachAlone, operator)
 	}
 	done, err := x.submit(ctx, changes...)
-	t := cli.NewTally(x.out, x.json)
-	for i := 0; i < len(done) && err == nil; i++ {
-		err = x.report(t, cli.ResultOf(client.Item{Name: names[i]}, x.c.Trust()), "", done[i])
-	}
 	if err != nil {
 		return err
+	}
+	t := cli.NewTally(x.out, x.json)
+	for i, changed := range done {
+		if err := x.report(t, cli.ResultOf(client.Item{Name: names[i]}, x.c.Trust()), "", changed); err != nil {
+			return err
+		}
 	}
 	return t.End()
 }

@@ -1,7 +1,6 @@
 package channel
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"net/url"
@@ -35,8 +34,11 @@ quorate org key revoke. To rotate a key, add the new one first.`,
 		get := record.GetterOf(cmd.Context(), c)
 		rows := []object{}
 		for rec, err := range c.Records(cmd.Context(), record.KindRegistry, nil, nil) {
-			id, bad := ledger.ParseHash(fmt.Sprintf("%x", rec.Key))
-			if err := cmp.Or(err, bad); err != nil {
+			if err != nil {
+				return nil, err
+			}
+			id, err := ledger.ParseHash(fmt.Sprintf("%x", rec.Key))
+			if err != nil {
 				return nil, err
 			}
 			key, err := member.ReadReader(get, id, ledger.MillisOf(time.Now()))
@@ -129,11 +131,14 @@ channel for 12 hours, the device lapses until one does. --withdraw takes back th
 				verb = "removed"
 				err = cli.Confirm(cmd, "These devices will lose your organisation's import: %s",
 					strings.Join(files, ", "))
-			} else if from, err = client.New(main); err != nil {
-				err = input.Usage(fmt.Errorf("--main-node: %w", err))
-			}
-			if err != nil {
-				return nil, err
+				if err != nil {
+					return nil, err
+				}
+			} else {
+				from, err = client.New(main)
+				if err != nil {
+					return nil, input.Usage(fmt.Errorf("--main-node: %w", err))
+				}
 			}
 			done, err := relay.Import(cmd.Context(), from, c, ders, time.Now(), keys...)
 			if code, _ := reason.CodeOf(err); code == reason.RightMissing {
@@ -165,15 +170,20 @@ or if the channel has no recent status for it.`,
 		get := record.GetterOf(cmd.Context(), c)
 		rows := []object{}
 		for rec, err := range c.Records(cmd.Context(), record.KindImported, nil, nil) {
+			if err != nil {
+				return nil, err
+			}
 			var d record.ImportedDevice
-			if err := cmp.Or(err, ledger.Decode(rec.Value, &d)); err != nil {
+			if err := ledger.Decode(rec.Value, &d); err != nil {
 				return nil, err
 			}
 			for _, cert := range d.Certificates {
 				var org record.Org
-				_, noOrg := get.Into(record.KindOrg, cert.By[:], &org)
+				if _, err := get.Into(record.KindOrg, cert.By[:], &org); err != nil {
+					return nil, err
+				}
 				status, err := cert.Status(get, ledger.MillisOf(time.Now()))
-				if err := cmp.Or(err, noOrg); err != nil {
+				if err != nil {
 					return nil, err
 				}
 				key := fmt.Sprintf("%x", rec.Key)

@@ -114,9 +114,13 @@ func (f *callFlags) run(s *session, args []string) (err error) {
 		send = caller.Try
 	}
 	result, err := send(s.cmd.Context(), call, cosigners...)
-	if result == nil || err != nil && !cli.WantsJSON(s.cmd) {
+	if result == nil {
 		return err
 	}
+	if err != nil && !cli.WantsJSON(s.cmd) {
+		return err
+	}
+	// With --json, a call that has failed still prints its result.
 	return errors.Join(s.printResult(0, result), err)
 }
 
@@ -237,8 +241,9 @@ func (s *session) readCalls(path string) (calls []*ledger.Call, lines []int, _ e
 	}
 	commands := map[[2]string]*contract.Function{}
 	scanner := bufio.NewScanner(in)
+	scanner.Buffer(nil, maxLine)
 	line := 1
-	for scanner.Buffer(nil, maxLine); scanner.Scan(); line++ {
+	for ; scanner.Scan(); line++ {
 		if len(bytes.TrimSpace(scanner.Bytes())) == 0 {
 			continue
 		}

@@ -86,12 +86,12 @@ func checkTests(notes io.Writer, file string, source []byte) error {
 		cli.PrintLine(notes, "warning: %s has no tests in %s", file, starlark.TestFile(file))
 		return nil
 	}
-	if err == nil && slices.ContainsFunc(results, func(r starlark.TestResult) bool { return r.Failure != "" }) {
-		printTestResults(notes, results)
-		err = errors.New("a test fails")
-	}
 	if err != nil {
 		return reason.New(reason.BadContract, "%v; correct it, or pass --ignore-tests", err)
+	}
+	if slices.ContainsFunc(results, func(r starlark.TestResult) bool { return r.Failure != "" }) {
+		printTestResults(notes, results)
+		return reason.New(reason.BadContract, "a test fails; correct it, or pass --ignore-tests")
 	}
 	return nil
 }
@@ -106,12 +106,15 @@ func deploy(
 	}
 	org, err := s.Owner()
 	code, _ := reason.CodeOf(err)
-	// The admins of the only member would propose to themselves, so the error names the governance key.
-	if !s.Offering() && (code == reason.NotAuthorised || err == nil && isOnlyMember(s, org)) {
+	if code == reason.NotAuthorised && !s.Offering() {
 		return deployAsMember(cmd, s, parts, proposal)
 	}
 	if err != nil {
 		return nil, err
+	}
+	// The admins of the only member would propose to themselves, so the error names the governance key.
+	if !s.Offering() && isOnlyMember(s, org) {
+		return deployAsMember(cmd, s, parts, proposal)
 	}
 	transactions := [][][]byte{parts, {proposal}}
 	if s.Offering() {

@@ -104,10 +104,10 @@ next.`,
 		}
 		if query.Paged && page == (contract.Page{}) {
 			for item, err := range s.client.Contracts().QueryAll(cmd.Context(), args[0], args[1], arguments) {
-				if err == nil {
-					err = s.emit(cli.Summarise(toJSON(item), "%s", toJSON(item)))
-				}
 				if err != nil {
+					return err
+				}
+				if err := s.emit(cli.Summarise(toJSON(item), "%s", toJSON(item))); err != nil {
 					return err
 				}
 			}
@@ -118,10 +118,13 @@ next.`,
 			return err
 		}
 		err = s.emit(cli.Summarise(wire.QueryResult{Result: toJSON(result), Next: next}, "%s", toJSON(result)))
+		if err != nil {
+			return err
+		}
 		if next != "" && !cli.WantsJSON(cmd) {
 			cli.PrintLine(cmd.ErrOrStderr(), "For the next page, add --after %q", next)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -207,23 +210,10 @@ be left out. To resume, give --from-index the index after that of the last entry
 		if _, err := s.client.Contracts().Contract(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		var failed error // to print
+		var failed error // The follower retries after other errors, but not after this one.
 		show := func(b *follow.Batch) error {
-			events, err := client.ContractEvents(args[0], b.Events)
-			for _, e := range events {
-				shown := map[string]any{
-					"log_index": e.LogIndex,
-					"time":      e.Time,
-					"command":   e.Command,
-					"business":  e.Business,
-					"name":      e.Name,
-					"value":     toJSON(e.Value),
-				}
-				err = errors.Join(err, s.emit(cli.Summarise(shown, "entry %-8d %s  %s %s",
-					e.LogIndex, e.Time.Format(time.RFC3339), e.Name, toJSON(e.Value))))
-			}
-			failed = err
-			return err
+			failed = s.printEvents(args[0], b)
+			return failed
 		}
 		if !wait {
 			return follow.Read(cmd.Context(), s.client, from, show)
@@ -234,4 +224,28 @@ be left out. To resume, give --from-index the index after that of the last entry
 		_ = f.RunUntil(cmd.Context(), func(error) bool { return failed != nil })
 		return failed
 	})
+}
+
+// printEvents prints the events that the named contract has emitted in a batch of log entries.
+func (s *session) printEvents(name string, b *follow.Batch) error {
+	events, err := client.ContractEvents(name, b.Events)
+	if err != nil {
+		return err
+	}
+	for _, e := range events {
+		shown := map[string]any{
+			"log_index": e.LogIndex,
+			"time":      e.Time,
+			"command":   e.Command,
+			"business":  e.Business,
+			"name":      e.Name,
+			"value":     toJSON(e.Value),
+		}
+		line := cli.Summarise(shown, "entry %-8d %s  %s %s",
+			e.LogIndex, e.Time.Format(time.RFC3339), e.Name, toJSON(e.Value))
+		if err := s.emit(line); err != nil {
+			return err
+		}
+	}
+	return nil
 }

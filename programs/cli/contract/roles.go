@@ -55,13 +55,15 @@ appoint". The list is reported by the node and is not verified.`,
 			return nil, err
 		}
 		orgs := &offer.Registry{Ctx: ctx, Client: c}
-		_, err = orgs.Organisations()
+		if _, err := orgs.Organisations(); err != nil {
+			return nil, err
+		}
 		roles := []role{}
 		for _, a := range list {
 			roles = append(roles, role{Contract: a.Contract, Organisation: a.Organisation.String(),
 				Key: fmt.Sprintf("%x", a.Key), Role: a.Role, Scope: a.Scope, givenBy: orgs.Name(a.Organisation)})
 		}
-		return roles, err
+		return roles, nil
 	}, cli.Rows([]string{"KEY", "ROLE", "SCOPE", "GIVEN BY"}, func(r role) []any {
 		return []any{r.Key, r.Role, r.Scope, r.givenBy}
 	}))
@@ -134,12 +136,15 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writ
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint, a))
 	}
 	verdicts, err := s.Transact(bodies, ledger.AllOrNothing)
+	if err != nil {
+		return err
+	}
 	for _, v := range verdicts {
 		if v.Code != reason.Accepted && v.Code != reason.NotApplied {
 			return &reason.Error{Code: v.Code, Detail: s.Shortfall(v.Code, a.Organisation)}
 		}
 	}
-	return err
+	return nil
 }
 
 // checkNotOwnService refuses to withdraw all roles of the organisation's own service key. That would also take away a
@@ -147,10 +152,13 @@ func appoint(s *signing.Session, a ledger.Appoint, names []string, notes io.Writ
 func checkNotOwnService(s *signing.Session, a ledger.Appoint) error {
 	var k record.RegisteredKey
 	found, err := record.GetterOf(s.Ctx, s.Client).Into(record.KindRegistry, a.Key[:], &k)
+	if err != nil {
+		return err
+	}
 	if found && k.Owner == a.Organisation && k.Line != nil {
 		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with --role (see quorate contract roles)", a.Key))
 	}
-	return err
+	return nil
 }
 
 // keyID returns the id of a key that is given by its id, a public key file, a certificate file or a device name.
@@ -159,10 +167,11 @@ func keyID(ctx context.Context, devices *cli.Resolver, name string) (ledger.Hash
 	if err != nil && cli.IsDeviceName(ctx, name) {
 		return ledger.Hash{}, err
 	}
-	if err == nil {
-		if _, err := profile.Read(der); err == nil {
-			return devices.Client.TargetOf(ctx, der)
-		}
+	if err != nil {
+		return input.KeyNamed(name)
 	}
-	return input.KeyNamed(name)
+	if _, err := profile.Read(der); err != nil {
+		return input.KeyNamed(name)
+	}
+	return devices.Client.TargetOf(ctx, der)
 }

@@ -52,10 +52,13 @@ func listSealed[T any](
 	ctx context.Context, c *client.Client, query string, arguments map[string]any,
 ) (items []T, err error) {
 	values, err := collect(c.Contracts().QueryAll(ctx, sealedvalue.Contract, query, arguments))
-	if err == nil {
-		err = json.Unmarshal(toJSON(values), &items)
+	if err != nil {
+		return nil, err
 	}
-	return items, err
+	if err := json.Unmarshal(toJSON(values), &items); err != nil {
+		return nil, err
+	}
+	return items, nil
 }
 
 func formatSeconds(unix int64) string {
@@ -79,8 +82,11 @@ The signer needs the role custodian in the contract sealed-values. See quorate c
 			return nil, input.BadFlag("keys", "%w; choose a directory outside offline/ for --keys", err)
 		}
 		id, err := c.RotateKey(ctx)
+		if err != nil {
+			return nil, err
+		}
 		return cli.Summarise(map[string]any{"id": id}, "Published the encryption key %x. Back up %s now.",
-			id[:], c.Keys), err
+			id[:], c.Keys), nil
 	}, cli.ShowSummary)
 
 	type key struct {
@@ -125,7 +131,10 @@ hold no personal data.`,
 				return nil, err
 			}
 			ref, err := c.Seal(ctx, *purpose, content, *to...)
-			return cli.Summarise(ref, "%s", ref), err
+			if err != nil {
+				return nil, err
+			}
+			return cli.Summarise(ref, "%s", ref), nil
 		}, cli.ShowSummary)
 
 	list := &cobra.Command{Use: "list [--from ORG] [--to ORG]", Short: "List the delivered values",
@@ -191,10 +200,13 @@ nothing about your keys or about other values.`,
 			return nil, input.Usage(err)
 		}
 		proof, err := c.Prove(ctx, ref)
-		if err == nil {
-			err = input.WritePrivateJSON(args[1], proof)
+		if err != nil {
+			return nil, err
 		}
-		return cli.Summarise(ref, "Wrote %s. Anybody who has it can read the value.", args[1]), err
+		if err := input.WritePrivateJSON(args[1], proof); err != nil {
+			return nil, err
+		}
+		return cli.Summarise(ref, "Wrote %s. Anybody who has it can read the value.", args[1]), nil
 	}, cli.ShowSummary)
 }
 

@@ -68,12 +68,18 @@ func (d *demo) publish(from, to int) (string, error) {
 	trust := tlog.CachingVerifier(d.client.Trust())
 	err = batch.FindReceipts(receipts, serials, func(_ string, r batch.Receipt) error {
 		published, err := verify.Receipt(trust, r.Proof, r.Certificate)
+		if err != nil {
+			return err
+		}
 		d.found = append(d.found, &client.Found{Published: published, Receipt: r.Proof})
-		return err
+		return nil
 	})
 	if err != nil {
 		return "", err
 	}
 	cosigners, err := d.cosigners(d.found[len(d.found)-1].Receipt)
-	return fmt.Sprintf("%d published in one batch, cosigned by %d of %d", to-from, cosigners, d.size), err
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%d published in one batch, cosigned by %d of %d", to-from, cosigners, d.size), nil
 }

@@ -89,7 +89,8 @@ func runDemo(cmd *cobra.Command, members int, run func(*demo) error) error {
 		dir:  filepath.Join(tmp, "consortium"),
 		size: members,
 	}
-	return errors.Join(run(d), d.stop())
+	err = run(d)
+	return errors.Join(err, d.stop())
 }
 
 // demo is the state of a running "quorate demo".
@@ -180,7 +181,7 @@ func (d *demo) run(emit func(stepResult) error) error {
 		step{"prove the status of a good and a revoked certificate", d.prove},
 		step{"stop; check every data directory against the log", d.fsck})
 	table := cli.NewTable("STEP", "RESULT", "TIME")
-	sum := time.Duration(0)
+	var sum time.Duration
 	err := d.perform(steps, func(r stepResult) error {
 		sum += r.took
 		table.Add(r.Step, r.Result, r.took.Round(time.Millisecond))
@@ -353,7 +354,10 @@ func (d *demo) await(what string, done func() (bool, error)) error {
 		if ok {
 			return nil
 		}
-		if err := cmp.Or(err, ctx.Err()); err != nil {
+		if err != nil {
+			return fmt.Errorf("waiting for %s: %w", what, err)
+		}
+		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("waiting for %s: %w", what, err)
 		}
 	}
@@ -366,7 +370,10 @@ func (d *demo) listRevoked() (string, error) {
 	if err := d.await("the console to list the revoked device", func() (bool, error) {
 		data, _, err := cli.FetchPage(d.ctx, d.client.HTTP(), d.members[0].URL,
 			console.InventoryPath(d.client.Name())+"?status=revoked", 1<<20)
-		return json.Unmarshal(data, &page) == nil && len(page.Devices) > 0, err
+		if err != nil {
+			return false, err
+		}
+		return json.Unmarshal(data, &page) == nil && len(page.Devices) > 0, nil
 	}); err != nil {
 		return "", err
 	}
@@ -382,7 +389,13 @@ func (d *demo) stopLast() (string, error) {
 	last := len(d.members) - 1
 	m := d.members[last]
 	d.members[last] = nil
-	return m.Name + " is stopped", errors.Join(m.Stop(), d.connect())
+	if err := m.Stop(); err != nil {
+		return "", err
+	}
+	if err := d.connect(); err != nil {
+		return "", err
+	}
+	return m.Name + " is stopped", nil
 }
 
 // rejoin wipes the stopped member's directory and starts it again.

@@ -127,9 +127,10 @@ func openShop(ctx context.Context, services []*operators.Operator) (*runningShop
 		Name:         "Demo shop",
 		RedirectURIs: []string{s.url + shop.CallbackPath},
 	}, &cfg.App)
-	if err == nil {
-		app, err = shop.New(ctx, cfg)
+	if err != nil {
+		return nil, errors.Join(err, d.Stop())
 	}
+	app, err = shop.New(ctx, cfg)
 	if err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}

@@ -59,7 +59,10 @@ func (d *slicingDemo) run() (err error) {
 	send := func(request roaming.Session, path string, want int) result {
 		return func() (string, error) {
 			cause, err := request.Await(d.ctx, d.transport, d.url+path, want)
-			return fmt.Sprintf("%d %s", want, cmp.Or(cause, http.StatusText(want))), err
+			if err != nil {
+				return "", err
+			}
+			return fmt.Sprintf("%d %s", want, cmp.Or(cause, http.StatusText(want))), nil
 		}
 	}
 	ask := func(slice slicing.Slice, want int) result { return send(roaming.NewSession(slice), "", want) }
@@ -100,7 +103,10 @@ func (d *slicingDemo) startGates() (_ string, err error) {
 		return "", err
 	}
 	d.transport = &http.Transport{Protocols: roaming.HTTP2()}
-	d.stops = append(d.stops, core.Stop, func() error { d.transport.CloseIdleConnections(); return nil })
+	d.stops = append(d.stops, core.Stop, func() error {
+		d.transport.CloseIdleConnections()
+		return nil
+	})
 	upstream := &url.URL{Scheme: "http", Host: core.Addr}
 	home, err := d.home.StartGate(d.ctx, gate.Config{Upstream: upstream})
 	if err != nil {

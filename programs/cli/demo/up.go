@@ -50,7 +50,7 @@ QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and cal
 (docs/guides/operator/phones.md).`,
 		Example: "  quorate up --dir /tmp/q\n  quorate up --dir /tmp/q1 --members 1",
 		Args:    cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			if err := checkMembers(cmd, members); err != nil {
 				return err
@@ -76,25 +76,30 @@ QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and cal
 			if err != nil {
 				return err
 			}
+			defer func() { err = errors.Join(err, member.StopAll(running)) }()
 			double, err := platform.Start(dir)
 			if err != nil {
-				return errors.Join(err, member.StopAll(running))
+				return err
 			}
+			defer func() { err = errors.Join(err, double.Stop()) }()
 			var services []*operators.Operator
+			defer func() { err = errors.Join(err, operators.Stop(services)) }()
 			if !noServices {
 				services, err = operators.Start(cmd.Context(), dir, devnet.URLs(running), log, double.Connect)
-			}
-			if err == nil {
-				variables := operators.Variables(services)
-				if len(services) > 0 {
-					variables["QUORATE_PLATFORM"] = double.URL
+				if err != nil {
+					return err
 				}
-				err = devnet.WriteEnv(dir, running, variables)
 			}
-			if err == nil {
-				err = errors.Join(serve(cmd, dir, running), devnet.RemoveEnv(dir))
+
+			variables := operators.Variables(services)
+			if len(services) > 0 {
+				variables["QUORATE_PLATFORM"] = double.URL
 			}
-			return errors.Join(err, operators.Stop(services), double.Stop(), member.StopAll(running))
+			if err := devnet.WriteEnv(dir, running, variables); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, devnet.RemoveEnv(dir)) }()
+			return serve(cmd, dir, running)
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")

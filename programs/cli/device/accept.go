@@ -75,8 +75,11 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 		return r.Finish()
 	}
 	verdicts, err := r.Submit()
-	if err != nil || cli.WantsJSON(cmd) {
+	if err != nil {
 		return err
+	}
+	if cli.WantsJSON(cmd) {
+		return nil
 	}
 	for i, d := range devices {
 		history, err := d.historyAfter(cmd.Context(), c, verdicts[i].LogIndex)

@@ -201,6 +201,7 @@ func (n *deviceNew) config(cmd *cobra.Command, p *profile.Profile) (*ca.SelfIssu
 // newInstance returns a random version 4 UUID (RFC 9562 section 5.4).
 func newInstance() (id profile.Instance) {
 	rand.Read(id[:])
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
+	id[6] = id[6]&0x0f | 0x40 // the version
+	id[8] = id[8]&0x3f | 0x80 // the variant
 	return id
 }

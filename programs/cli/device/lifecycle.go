@@ -1,7 +1,6 @@
 package device
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,8 +72,12 @@ func lookUpDevice(
 	ctx context.Context, names *cli.Resolver, arg string,
 ) (history *client.VerifiedHistory, der []byte, err error) {
 	if cli.IsDeviceName(ctx, arg) {
-		if history, err = names.Device(ctx, arg); err != nil || history.Foreign() {
-			return history, nil, err
+		history, err = names.Device(ctx, arg)
+		if err != nil {
+			return nil, nil, err
+		}
+		if history.Foreign() {
+			return history, nil, nil
 		}
 		return history, cli.CertificateAt(history, len(history.Certificates)-1), nil
 	}
@@ -94,8 +97,12 @@ func (v *lifecycle) device(ctx context.Context, arg string) (*device, error) {
 		return nil, err
 	}
 	d := &device{name: arg, history: history}
-	if d.key, err = ledger.ParseHash(history.Keys[len(history.Keys)-1]); err != nil || der == nil {
-		return d, err
+	d.key, err = ledger.ParseHash(history.Keys[len(history.Keys)-1])
+	if err != nil {
+		return nil, err
+	}
+	if der == nil {
+		return d, nil
 	}
 	cert, err := profile.Read(der)
 	if err != nil {
@@ -141,6 +148,7 @@ func (v *lifecycle) submit(
 			Verdict: wire.Verdict{Code: x.Code, Reason: x.Code.String()},
 		}
 		if x.Code == reason.Accepted {
+			// All steps are on the ledger, so the others are reported even if this report fails.
 			err = errors.Join(err, v.accepted(ctx, r, devices[i], x.LogIndex))
 			continue
 		}
@@ -148,8 +156,10 @@ func (v *lifecycle) submit(
 			explained[x.Code] = v.s.Explain(x.Code, orgs...)
 		}
 		r.Detail = explained[x.Code]
-		err = cmp.Or[error](v.emit(cli.Summarise(r, "refused  %s  %s (%d): %s", r.Name, x.Code, x.Code, r.Detail)),
-			cli.Exit(cli.ExitNo))
+		if err := v.emit(cli.Summarise(r, "refused  %s  %s (%d): %s", r.Name, x.Code, x.Code, r.Detail)); err != nil {
+			return err
+		}
+		err = cli.Exit(cli.ExitNo)
 	}
 	return err
 }
@@ -158,18 +168,29 @@ func (v *lifecycle) submit(
 func (v *lifecycle) accepted(ctx context.Context, r *stepResult, d *device, index uint64) error {
 	r.LogIndex = index
 	s := cli.Summarise(r, "%s  log index %d  %s", r.Step, index, r.Name)
-	history, err := d.historyAfter(ctx, v.c, index)
-	if err == nil {
-		r.Holder = history.Names[history.Holder]
-		r.Retired = history.Retired
-		s.Add("now  %s  %s", d.name, cli.DescribeCustody(history))
-	}
-	if err == nil && d.next != nil {
-		if r.Receipt, err = v.saveReceipt(ctx, *d.next); err == nil {
-			s.Add("published  log index %d  %s  %s", index, d.next.Name, r.Receipt)
-		}
-	}
+	err := v.addNewState(ctx, r, s, d)
 	return errors.Join(v.emit(s), err)
+}
+
+// addNewState adds the device's verified state after a step to the result and its summary. If the step has published
+// a certificate, it also saves the receipt.
+func (v *lifecycle) addNewState(ctx context.Context, r *stepResult, s *cli.Summary, d *device) error {
+	history, err := d.historyAfter(ctx, v.c, r.LogIndex)
+	if err != nil {
+		return err
+	}
+	r.Holder = history.Names[history.Holder]
+	r.Retired = history.Retired
+	s.Add("now  %s  %s", d.name, cli.DescribeCustody(history))
+	if d.next == nil {
+		return nil
+	}
+	r.Receipt, err = v.saveReceipt(ctx, *d.next)
+	if err != nil {
+		return err
+	}
+	s.Add("published  log index %d  %s  %s", r.LogIndex, d.next.Name, r.Receipt)
+	return nil
 }
 
 // stepResult is the JSON form of the result of one lifecycle step.

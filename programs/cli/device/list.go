@@ -90,7 +90,10 @@ The command prints one page. If there are more, it prints the value of --before-
 			return export(*out, query, fetch, cmd.ErrOrStderr())
 		}
 		page, err := fetch(query)
-		return &listed{Inventory: page}, err
+		if err != nil {
+			return nil, err
+		}
+		return &listed{Inventory: page}, nil
 	}, func(w io.Writer, l *listed) error {
 		if l.Inventory == nil {
 			cli.PrintLine(w, "%s  %s", l.File, cli.Count(l.Exported, "device"))

@@ -127,10 +127,11 @@ func readNext(path, issuer string) (*profile.Certificate, *ledger.Hash, error) {
 		return nil, nil, err
 	}
 	cert, err := profile.Read(der)
-	if err == nil && cert.Issued() {
-		err = reason.New(reason.IssuerNotSubject, "a CA issued it; name that CA's certificate with --ca")
-	}
 	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if cert.Issued() {
+		err = reason.New(reason.IssuerNotSubject, "a CA issued it; name that CA's certificate with --ca")
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return cert, nil, nil

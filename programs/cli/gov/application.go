@@ -85,7 +85,8 @@ func (f *applicationFlags) proposeApplication(
 		delay := time.Duration(*a.Seat.Delay) * time.Millisecond
 		return nil, input.Usage(fmt.Errorf("nothing was signed, because the application also sets the activation delay to %s, which its fingerprint does not cover; if you want that, add --yes", delay))
 	}
-	p.title, p.nonce = cmp.Or(p.title, a.Title()), new(a.Nonce())
+	p.title = cmp.Or(p.title, a.Title())
+	p.nonce = new(a.Nonce())
 	p.shortestDelay = !s.cmd.Flags().Changed("delay")
 	return p.run(s, func(ledger.Hash) ([][]byte, error) { return bodies, nil })
 }

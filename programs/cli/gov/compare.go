@@ -61,12 +61,18 @@ func textOf(ctx context.Context, c *client.Client, x *describe.Description) (str
 func replacedState(ctx context.Context, c *client.Client, args any, names describe.Names) (*describe.State, error) {
 	state := new(describe.State)
 	now, err := replacedArgs(ctx, c, args)
-	if err != nil || now == nil {
-		return state, err
+	if err != nil {
+		return nil, err
+	}
+	if now == nil {
+		return state, nil
 	}
 	x := describe.Args(now, names)
 	if d, ok := args.(*ledger.Deploy); !ok || len(d.Parts) > 0 { // A pause keeps the source.
 		x.Text, err = textOf(ctx, c, x)
+		if err != nil {
+			return nil, err
+		}
 	}
 	state.Apply(x)
 	switch args.(type) {
@@ -74,7 +80,7 @@ func replacedState(ctx context.Context, c *client.Client, args any, names descri
 	default:
 		state.Unverified = true
 	}
-	return state, err
+	return state, nil
 }
 
 // replacedArgs returns the arguments of an operation that would set what args replaces, or nil if it replaces nothing.
@@ -93,27 +99,39 @@ func replacedArgs(ctx context.Context, c *client.Client, args any) (any, error) 
 		}
 		return &ledger.MemberSetChange{Document: ledger.Encode(set)}, nil
 	case *ledger.OrganisationChange:
-		if old, err := replacedSettings(ctx, c, op); old != nil || err != nil {
-			return old, err
+		old, err := replacedSettings(ctx, c, op)
+		if err != nil {
+			return nil, err
+		}
+		if old != nil {
+			return old, nil
 		}
 	case *ledger.NamespaceChange:
 		all, err := c.Registry().Namespaces(ctx)
+		if err != nil {
+			return nil, err
+		}
 		if i := slices.IndexFunc(all, func(n client.Namespace) bool { return n.ID == op.Namespace }); i >= 0 {
 			return &all[i].Namespace, nil
 		}
-		return nil, err
 	case *ledger.RuleChange:
-		if text, err := replacedRule(ctx, c, op); text != "" || err != nil {
+		text, err := replacedRule(ctx, c, op)
+		if err != nil {
+			return nil, err
+		}
+		if text != "" {
 			old := *op
 			old.Text = text
-			return &old, err
+			return &old, nil
 		}
 	case *ledger.Deploy:
 		now, err := record.ReadContract(record.GetterOf(ctx, c), op.Name)
-		if now == nil {
+		if err != nil {
 			return nil, err
 		}
-		return &now.Deploy, nil
+		if now != nil {
+			return &now.Deploy, nil
+		}
 	}
 	return nil, nil
 }
@@ -125,8 +143,11 @@ func replacedSettings(
 ) (*ledger.OrganisationChange, error) {
 	var now record.Org
 	found, err := record.GetterOf(ctx, c).Into(record.KindOrg, next.Organisation[:], &now)
-	if !found || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	old := *next
 	replace(&old.LegalName, now.LegalName)
@@ -161,12 +182,15 @@ func replacedRule(ctx context.Context, c *client.Client, r *ledger.RuleChange) (
 		return "", nil
 	}
 	history, err := c.Governance().Rules(ctx)
+	if err != nil {
+		return "", err
+	}
 	for _, h := range history {
 		if ledger.TextHash(h.Text) == *r.Replaces {
 			return h.Text, nil
 		}
 	}
-	return "", err
+	return "", nil
 }
 
 // A Note is a consequence of a proposal that its operations do not show.

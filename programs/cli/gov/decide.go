@@ -35,7 +35,10 @@ func NewDecision(cmd *cobra.Command, c *client.Client, keys []ledger.Signer, fil
 	s.keyFile = files[0]
 	s.coApprovers = keys[1:]
 	member, err := s.loadProposer()
-	return &Decision{Member: member, s: s}, err
+	if err != nil {
+		return nil, err
+	}
+	return &Decision{Member: member, s: s}, nil
 }
 
 // Submit prints the change that the encoded operations make, proposes it and approves it. It first stores sources,
@@ -55,20 +58,24 @@ func (s *session) alone() bool { return len(s.set.Members) == 1 }
 
 // loadProposer calls loadMembers, and returns the member whose governance key the session has.
 func (s *session) loadProposer() (*ledger.Member, error) {
-	err := s.loadMembers()
-	if err == nil && s.alone() { // A node must not obtain a vote by hiding the other members.
-		s.set, err = s.currentMembers()
-	}
-	if err != nil {
+	if err := s.loadMembers(); err != nil {
 		return nil, err
+	}
+	if s.alone() { // A node must not obtain a vote by hiding the other members.
+		set, err := s.currentMembers()
+		if err != nil {
+			return nil, err
+		}
+		s.set = set
 	}
 	member, err := bootstrap.MemberOf(s.set, s.key)
 	if err != nil {
 		if hint := s.wrongKey(); hint != "" {
-			err = reason.New(reason.NotAMember, "%s", hint)
+			return nil, reason.New(reason.NotAMember, "%s", hint)
 		}
+		return nil, err
 	}
-	return member, err
+	return member, nil
 }
 
 // wrongKey names the key to use if the session's key is an admin key. It returns "" otherwise.
@@ -89,11 +96,14 @@ func (s *session) decide(x *draft, sources [][]byte) (*cli.Summary, error) {
 	}
 	ctx := s.cmd.Context()
 	page, err := governance.FindPending(ctx, s.client, x.member, x.op.Delay, x.bodies)
-	if page == nil && err == nil {
-		page, err = s.submitDraft(x, sources)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if page == nil {
+		page, err = s.submitDraft(x, sources)
+		if err != nil {
+			return nil, err
+		}
 	}
 	index := page.Proposal.LogIndex
 	if err := s.approve(page); err != nil {
@@ -115,9 +125,12 @@ func (s *session) review(x *draft, question string, args ...any) error {
 	if err != nil {
 		return err
 	}
-	if err = s.checkVersionSupported(x.operations); err == nil {
-		err = s.checkConsequences(&end.Notes, x.operations)
+	// The review is printed even if a check fails, because it shows what the check has refused.
+	if err := s.checkVersionSupported(x.operations); err != nil {
+		end.Print(s.out)
+		return err
 	}
+	err = s.checkConsequences(&end.Notes, x.operations)
 	end.Print(s.out)
 	if err != nil {
 		return err
@@ -150,10 +163,13 @@ func (s *session) addRequiredDelay(x *draft) error {
 		return nil
 	}
 	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{x.body()}, ledger.EachAlone, time.Now(), s.key)
-	if err == nil && results[0].Code == reason.DelayTooShort {
+	if err != nil {
+		return err
+	}
+	if results[0].Code == reason.DelayTooShort {
 		x.op.Delay = s.channel.Delay
 	}
-	return err
+	return nil
 }
 
 // approve votes for a proposal with those of the session's keys that have not done so, unless it is decided.

@@ -23,7 +23,8 @@ import (
 func (s *session) showChanges(w io.Writer, operations []wire.Operation) (*signing.Ending, error) {
 	ctx := s.cmd.Context()
 	end := new(signing.Ending)
-	holdings, names := &offer.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
+	holdings := &offer.Registry{Ctx: ctx, Client: s.client}
+	names := newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
 		args := o.Args()
 		// The description has no id. That depends on the proposal's nonce, so the real proposal will have another.
@@ -77,8 +78,11 @@ func printMemberSetChange(w io.Writer, now *ledger.MemberSet, change *ledger.Mem
 // printReplacedSettings prints the current values of the organisation's settings that next would change.
 func (s *session) printReplacedSettings(w io.Writer, next *ledger.OrganisationChange, names describe.Names) error {
 	old, err := replacedSettings(s.cmd.Context(), s.client, next)
-	if old == nil {
+	if err != nil {
 		return err
+	}
+	if old == nil {
+		return nil
 	}
 	admins := old.Admins
 	old.Admins = nil

@@ -61,8 +61,11 @@ that an organisation proposed, its admins sign. To stop another's proposal, prop
 			}
 			admins.Ask("Proposal %d will be withdrawn, and its votes will be lost.", index)
 			at, err := admins.Operate(ledger.OpWithdraw, ledger.Withdraw{Proposal: index})
+			if err != nil {
+				return nil, err
+			}
 			return cli.Summarise(object{"proposal": index, "log_index": at}, "withdrawn  proposal %d at log index %d",
-				index, at), err
+				index, at), nil
 		})
 }
 
@@ -106,10 +109,13 @@ proofs.`,
 		return s.showWithConsequences(p)
 	}, func(w io.Writer, p *ShownProposal) error {
 		_, err := fmt.Fprintf(w, "state     %s%s\n", cli.Status(w, stateName(p.Status)), stateDetail(p.ProposalPage))
+		if err != nil {
+			return err
+		}
 		if p.Candidate != nil {
 			cli.PrintLines(w, p.Candidate.Lines())
 		}
-		return err
+		return nil
 	})
 }
 
@@ -122,7 +128,8 @@ func (s *session) showWithConsequences(p *wire.ProposalPage) (*ShownProposal, er
 	shown := &ShownProposal{
 		ProposalPage: p, Operations: end.Operations, Keys: keysOf(end.Operations), Contracts: s.contracts,
 	}
-	if operations := p.Proposal.Proposal.Operations; governance.Pending(p.Status) {
+	if governance.Pending(p.Status) {
+		operations := p.Proposal.Proposal.Operations
 		s.printConsequences(&end.Notes, operations)
 		s.printReadiness(&end.Notes, operations)
 		_, next := governance.NextMembers(operations)
@@ -140,8 +147,11 @@ func (s *session) candidateOf(p *wire.ProposalPage) (*governance.Candidate, erro
 		return nil, nil
 	}
 	candidate, err := governance.NewestCandidate(s.cmd.Context(), s.client, time.Now())
-	if candidate == nil || candidate.Proposal != p.Proposal.LogIndex {
+	if err != nil {
 		return nil, err
+	}
+	if candidate == nil || candidate.Proposal != p.Proposal.LogIndex {
+		return nil, nil
 	}
 	return candidate, nil
 }

@@ -164,10 +164,13 @@ func verifiedMembers(ctx context.Context, r *cli.Remote) (*governance.MemberSet,
 	shown := governance.DescribeMemberSet(set)
 	shown.AsOf = epoch.AsOf.UTC()
 	candidate, err := governance.NewestCandidate(ctx, c, time.Now())
+	if err != nil {
+		return nil, err
+	}
 	if candidate != nil && candidate.Pending() {
 		shown.Candidate = candidate
 	}
-	return shown, err
+	return shown, nil
 }
 
 // reportedMembers returns the members as one node reports them, and warns about each node that differs.
@@ -243,9 +246,12 @@ func printMembers(w io.Writer, s *governance.MemberSet) error {
 		return nil
 	}
 	_, err := fmt.Fprintf(w, "Verified as of %s. %s\n", s.AsOf.Format(time.RFC3339), age)
+	if err != nil {
+		return err
+	}
 	if s.Candidate != nil {
 		fmt.Fprintln(w)
 		cli.PrintLines(w, s.Candidate.Lines())
 	}
-	return err
+	return nil
 }

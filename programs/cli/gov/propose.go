@@ -87,12 +87,15 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 		return nil, err
 	}
 	x, err := p.draft(member, bodies)
-	if err == nil && p.shortestDelay {
-		err = s.addRequiredDelay(x)
+	if err != nil {
+		return nil, err
+	}
+	if p.shortestDelay {
+		if err := s.addRequiredDelay(x); err != nil {
+			return nil, err
+		}
 	}
 	switch {
-	case err != nil:
-		return nil, err
 	case p.dryRun:
 		return s.dryRun(x.body(), x.operations)
 	case s.alone():
@@ -196,13 +199,12 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 		return nil, err
 	}
 	changes.WriteString(end.Effects.String() + end.Notes.String())
-	if err = s.checkConsequences(&end.Notes, operations); err == nil {
-		s.printReadiness(&end.Notes, operations)
-	}
-	end.Print(s.out)
-	if err != nil {
+	if err := s.checkConsequences(&end.Notes, operations); err != nil {
+		end.Print(s.out) // It shows what the check has refused.
 		return nil, err
 	}
+	s.printReadiness(&end.Notes, operations)
+	end.Print(s.out)
 	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
 	if err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
 package gov
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,16 +28,18 @@ type readiness struct {
 // ready asks the nodes in turn for the versions that the members support, until one answers. It needs loadMembers.
 func (s *session) ready(version uint64) *readiness {
 	r := &readiness{version: version, set: s.set, err: errors.New("no node was asked")}
-	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0),
-		0, func(ctx context.Context, node int) (map[string]wire.Build, error) {
-			// An unhealthy node answers too, and its build may be the cause.
-			h, err := cli.FetchHealth(ctx, s.client.HTTP(), s.nodes[node], "/"+url.PathEscape(s.channel.Name))
-			if err != nil || h.Builds == nil {
-				return nil, cmp.Or(err, fmt.Errorf("%s does not report which protocol versions the members support",
-					s.nodes[node]))
-			}
-			return h.Builds, nil
-		}) {
+	fetchBuilds := func(ctx context.Context, node int) (map[string]wire.Build, error) {
+		// An unhealthy node answers too, and its build may be the cause.
+		h, err := cli.FetchHealth(ctx, s.client.HTTP(), s.nodes[node], "/"+url.PathEscape(s.channel.Name))
+		if err != nil {
+			return nil, err
+		}
+		if h.Builds == nil {
+			return nil, fmt.Errorf("%s does not report which protocol versions the members support", s.nodes[node])
+		}
+		return h.Builds, nil
+	}
+	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0), 0, fetchBuilds) {
 		r.builds = a.Value
 		r.err = a.Err
 		if r.err == nil {

@@ -25,7 +25,9 @@ const labelWidth = len("operation")
 // show prints the source code, the keys and the votes of a verified proposal. It returns the rest of the review, to
 // which the caller adds its own notes.
 func (s *session) show(p *wire.ProposalPage) (end *signing.Ending, err error) {
-	x, w, pending := p.Proposal.Proposal, s.out, governance.Pending(p.Status)
+	x := p.Proposal.Proposal
+	w := s.out
+	pending := governance.Pending(p.Status)
 	end = new(signing.Ending)
 	if end.Operations, err = s.describeAll(x.Operations); err != nil {
 		return nil, err
@@ -80,10 +82,11 @@ func (s *session) printContext(end *signing.Ending, o wire.Operation, pending bo
 // must confirm it with the member. Otherwise an impostor could take over that member's vote.
 func (s *session) printChangedMembers(end *signing.Ending, change *ledger.MemberSetChange) {
 	now, err := s.currentMembers() // The set must be verified, or a node could hide the change.
-	if err == nil {
-		err = printMemberSetChange(&end.Effects, now, change)
-	}
 	if err != nil {
+		cli.PrintLine(&end.Notes, "! cannot determine which keys change: %s", err)
+		return
+	}
+	if err := printMemberSetChange(&end.Effects, now, change); err != nil {
 		cli.PrintLine(&end.Notes, "! cannot determine which keys change: %s", err)
 	}
 }
@@ -202,11 +205,15 @@ func (s *session) difference(warnings io.Writer, d *ledger.Deploy, source []byte
 // among those that stay.
 func changedParameters(before, after json.RawMessage) (changes []string) {
 	var old, next map[string]json.RawMessage
-	_, _ = json.Unmarshal(before, &old), json.Unmarshal(after, &next) // A contract may have no parameters.
+	// A contract may have no parameters, which leaves its map empty.
+	_ = json.Unmarshal(before, &old)
+	_ = json.Unmarshal(after, &next)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if from, to := compact(old[name]), compact(next[name]); from != to {
+		from := compact(old[name])
+		to := compact(next[name])
+		if from != to {
 			changes = append(changes, fmt.Sprintf("changes the parameter %q from %s to %s", name, from, to))
 		}
 	}

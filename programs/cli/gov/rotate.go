@@ -2,7 +2,6 @@ package gov
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -78,9 +77,14 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 	}
 	const backUp = "Back up the folder now, because earlier backups lack the new keys."
 	if f.out != "" {
+		if err := printMemberSetChange(s.out, now, change); err != nil {
+			return nil, err
+		}
+		if err := governance.WriteMemberFile(f.out, change); err != nil {
+			return nil, err
+		}
 		result := cli.Summarise(object{"file": f.out}, "Wrote %s. A member proposes it with: quorate gov propose --signer KEY --title TEXT %[1]s", f.out)
-		return result.Add(backUp), errors.Join(printMemberSetChange(s.out, now, change),
-			governance.WriteMemberFile(f.out, change))
+		return result.Add(backUp), nil
 	}
 	p := proposalFlags{title: name + " has new keys", valid: defaultValidity, approve: true}
 	result, err := p.runOne(s, ledger.EncodeBody(ledger.OpMemberSet, change))

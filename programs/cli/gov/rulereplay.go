@@ -73,9 +73,12 @@ The exit code is 0 if nothing would change and 1 otherwise.`,
 			return nil, err
 		}
 		names := newNamer(cmd.Context(), c)
-		shown := &trial{result,
-			cmp.Or(cli.Printable(t.Rule.Title()), "untitled") + ", for " + describe.RuleScope(t.Scope, names.lookups())}
-		return shown, cmp.Or(names.err, cli.NoIf(len(result.Changes) > 0))
+		scope := describe.RuleScope(t.Scope, names.lookups())
+		if names.err != nil {
+			return nil, names.err
+		}
+		title := cmp.Or(cli.Printable(t.Rule.Title()), "untitled")
+		return &trial{result, title + ", for " + scope}, cli.NoIf(len(result.Changes) > 0)
 	}, printTrial)
 }
 
@@ -166,7 +169,10 @@ The exit code is 0 if no rule refused the certificate and 1 if one did.`,
 				return nil, err
 			}
 			found, err := replay.Why(cmd.Context(), c, der)
-			return found, cmp.Or(err, cli.NoIf(len(found) > 0))
+			if err != nil {
+				return nil, err
+			}
+			return found, cli.NoIf(len(found) > 0)
 		}, printRefusals)
 }
 

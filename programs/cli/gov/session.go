@@ -230,8 +230,11 @@ func (n *namer) lookUp(id string) (string, error) {
 		return "", err
 	}
 	all, err := n.client.Registry().Namespaces(n.ctx)
-	if i := slices.IndexFunc(all, func(x client.Namespace) bool { return x.ID == raw }); err == nil && i >= 0 {
+	if err != nil {
+		return "", err
+	}
+	if i := slices.IndexFunc(all, func(x client.Namespace) bool { return x.ID == raw }); i >= 0 {
 		return fmt.Sprintf("%s:%s", ledger.NamespaceTypeName(all[i].Type), cli.Printable(all[i].Value)), nil
 	}
-	return id, err
+	return id, nil
 }

@@ -93,10 +93,13 @@ func newKeyPublic() *cobra.Command {
 	}
 	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (map[string]string, error) {
 		_, spki, err := input.ReadSigner(a[0])
+		if err != nil {
+			return nil, err
+		}
 		return map[string]string{
 			"key_id": fmt.Sprintf("%x", ledger.Sum(spki)),
 			"pem":    string(input.EncodePublic(spki)),
-		}, err
+		}, nil
 	}, func(w io.Writer, key map[string]string) error {
 		cli.PrintLine(cmd.ErrOrStderr(), "key id %s", key["key_id"])
 		_, err := io.WriteString(w, key["pem"])

@@ -192,17 +192,23 @@ opened. Use quorate restore then.`,
 	cli.YesFlag(cmd)
 	return planCommand(service, cmd, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		f, err := readPlan(path)
-		if err == nil && f.Plan() != nil { // Apply refuses any other offer.
-			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. Later entries are lost for good.", planEffect(f))
+		if err != nil {
+			return nil, "", err
 		}
+		if f.Plan() != nil { // Apply refuses any other offer.
+			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. Later entries are lost for good.", planEffect(f))
+			if err != nil {
+				return nil, "", err
+			}
+		}
+		previous, err := s.Apply(f, time.Now())
 		if err != nil {
 			return nil, "", err
 		}
 		next := "The plan is applied. Start the node."
-		previous, err := s.Apply(f, time.Now())
 		if previous != "" {
 			next += " Its previous data is in " + previous + ", and must never be started again."
 		}
-		return f, next, err
+		return f, next, nil
 	})
 }

@@ -58,11 +58,10 @@ func PrepareProcess() {
 func runMember(ctx context.Context, cfg member.MemberConfig, out io.Writer) error {
 	PrepareProcess()
 	m, err := member.Start(ctx, cfg)
-	switch {
-	case err == nil:
-	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil // The node was stopped while it waited for its peers.
-	default:
+	}
+	if err != nil {
 		return member.ExplainOpen(err)
 	}
 	fmt.Fprintf(out, "ready %s member %s\n", m.URL, m.Name)

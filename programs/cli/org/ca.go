@@ -171,10 +171,13 @@ func (f *caForm) identifier(
 ) (ledger.Identifier, error) {
 	if f.deviceID == "" && f.prefix == "" {
 		registered, err := s.Client.Registry().Authorities(s.Ctx)
+		if err != nil {
+			return ledger.Identifier{}, err
+		}
 		if i := slices.IndexFunc(registered, func(a client.Authority) bool { return a.ID == certificate }); i >= 0 {
 			return registered[i].Identifier, nil
 		}
-		return ledger.Identifier{}, err
+		return ledger.Identifier{}, nil
 	}
 	id, err := ledger.ParseIdentifier(f.deviceID, f.prefix)
 	switch {

@@ -69,7 +69,8 @@ func listCAs(l *selection) (rows []row, _ error) {
 		slices.Sort(x.NamespaceNames)
 		var notes []string
 		if x.Revocation != nil {
-			x.Status, notes = "revoked", append(x.Revocation.notes(), countersignNote)
+			x.Status = "revoked"
+			notes = append(x.Revocation.notes(), countersignNote)
 		} else if l.now.After(x.Expires) {
 			x.Status = "expired"
 		}

@@ -78,7 +78,8 @@ certificate for each key, and send these to the nodes with --install. See docs/g
 		if err := cli.ExactlyOne(cmd, "key", "export", "install"); err != nil {
 			return err
 		}
-		d.emit, d.err = emit, cmd.ErrOrStderr()
+		d.emit = emit
+		d.err = cmd.ErrOrStderr()
 		return d.run(cmd.Context(), args[0])
 	}, printResponders)
 }
@@ -109,10 +110,8 @@ func (d *responderIssuer) run(ctx context.Context, file string) error {
 	}
 	next := time.NewTicker(d.interval)
 	defer next.Stop()
+	err = d.round(ctx, c)
 	for {
-		if err == nil {
-			err = d.round(ctx, c)
-		}
 		if _, printed := errors.AsType[cli.Exit](err); err != nil && !printed && ctx.Err() == nil {
 			fmt.Fprintln(d.err, "quorate:", err) // The installed certificates last until the next round.
 		}
@@ -121,14 +120,26 @@ func (d *responderIssuer) run(ctx context.Context, file string) error {
 		case <-ctx.Done():
 			return nil
 		}
-		err = d.read(file)
+		err = d.nextRound(ctx, c, file)
 	}
+}
+
+// nextRound reads the CA's certificate again, and runs a round with it.
+func (d *responderIssuer) nextRound(ctx context.Context, c *client.Client, file string) error {
+	if err := d.read(file); err != nil {
+		return err
+	}
+	return d.round(ctx, c)
 }
 
 // read reads the CA's certificate. It runs before each round, because the file may have been renewed.
 func (d *responderIssuer) read(file string) (err error) {
-	if d.issuer, err = readIssuer(file); err != nil || d.signer == nil {
+	d.issuer, err = readIssuer(file)
+	if err != nil {
 		return err
+	}
+	if d.signer == nil {
+		return nil
 	}
 	spki, err := ca.SPKI(d.signer.Public())
 	if err != nil || string(spki) != string(d.issuer.RawSubjectPublicKeyInfo) {
@@ -192,10 +203,13 @@ func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
 	for _, f := range report.Failures {
 		r.Failures[f.Node] = f.Err.Error()
 	}
-	if err := d.emit(r); err != nil || len(r.Failures) == 0 {
+	if err := d.emit(r); err != nil {
 		return err
 	}
-	return cli.Exit(cli.ExitNo)
+	if len(r.Failures) > 0 {
+		return cli.Exit(cli.ExitNo)
+	}
+	return nil
 }
 
 // checkExpiry refuses a CA that has expired, and warns in the last 30 days before that. A responder certificate cannot

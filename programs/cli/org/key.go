@@ -156,7 +156,8 @@ func registerKey(s *signing.Session, kind string, l *ledger.LineKey, path string
 	if err != nil {
 		return nil, err
 	}
-	l.SPKI, l.Alg = spki, key.Alg()
+	l.SPKI = spki
+	l.Alg = key.Alg()
 	if l.Possession, err = key.SignCOSE(ledger.PossessionMessage(l.Owner, spki)); err != nil {
 		return nil, input.Usage(err)
 	}

@@ -135,7 +135,9 @@ func (l *selection) readCalls(k *client.LineKey, x *listedKey) ([]string, error)
 	if err != nil {
 		return nil, fmt.Errorf("reading the call rights of key %x: %w", k.ID, err)
 	}
-	x.Calls, x.Roles = nil, nil // The registration has only those that the key started with.
+	// The registration has only the rights that the key started with.
+	x.Calls = nil
+	x.Roles = nil
 	var calls []string
 	for _, r := range rights {
 		x.Calls = append(x.Calls, callRight(r))

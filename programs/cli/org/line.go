@@ -59,9 +59,9 @@ func (f *keyForm) grantLine(s *signing.Session, l *ledger.LineKey, warnings io.W
 func parseRange(text string) (ledger.Range, error) {
 	at := strings.LastIndex(text, ":")
 	low, high, ok := strings.Cut(text[at+1:], "-")
-	from, err1 := strconv.ParseUint(low, 10, 64)
-	to, err2 := strconv.ParseUint(high, 10, 64)
-	if at < 0 || !ok || err1 != nil || err2 != nil {
+	from, lowErr := strconv.ParseUint(low, 10, 64)
+	to, highErr := strconv.ParseUint(high, 10, 64)
+	if at < 0 || !ok || lowErr != nil || highErr != nil {
 		return ledger.Range{}, input.Usage(fmt.Errorf("--range %q is invalid; use PREFIX:LOW-HIGH, such as ACME-:1-5000", text))
 	}
 	return ledger.Range{Prefix: text[:at], Low: from, High: to}, nil

@@ -40,14 +40,20 @@ func listCommand(cmd *cobra.Command, headers []string, list func(*selection) ([]
 		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (items []row, err error) {
 			ctx := client.WithAnnounced(cmd.Context()) // The result is only displayed.
 			l := &selection{Registry: offer.Registry{Ctx: ctx, Client: c}, now: time.Now()}
-			if _, err = l.Organisations(); err == nil && *org != "" {
-				l.only, err = l.Organisation(*org)
+			if _, err := l.Organisations(); err != nil {
+				return nil, err
 			}
+			if *org != "" {
+				l.only, err = l.Organisation(*org)
+				if err != nil {
+					return nil, err
+				}
+			}
+			items, err = list(l)
 			if err != nil {
 				return nil, err
 			}
-			items, err = list(l)
-			return append([]row{}, items...), err
+			return append([]row{}, items...), nil
 		}, cli.Rows(headers, func(r row) []any { return r.cells }))
 }
 

@@ -20,8 +20,11 @@ type revocationTarget func(s *signing.Session, name string) (id []byte, owners [
 func registeredTarget(parse func(name string) (ledger.Hash, error)) revocationTarget {
 	return func(s *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
 		id, err := parse(name)
-		if err != nil || !s.Offering() {
-			return id[:], nil, err
+		if err != nil {
+			return nil, nil, err
+		}
+		if !s.Offering() {
+			return id[:], nil, nil
 		}
 		key, err := s.Client.Registry().Key(s.Ctx, id)
 		if errors.Is(err, ledger.ErrNotFound) {

@@ -53,7 +53,7 @@ func setServiceRights(key *ledger.LineKey, rights, calls []string, roles uint64)
 		if err != nil {
 			return fmt.Errorf("--call: %w", err)
 		}
-		key.Rights = key.Rights | ledger.RightCall
+		key.Rights |= ledger.RightCall
 		key.Calls = append(key.Calls, right)
 	}
 	return key.CheckCalls()

@@ -71,7 +71,8 @@ func newOrgUpdate() *cobra.Command {
 		return value
 	}
 	run := func(s *signing.Session, _ []string) (*cli.Summary, error) {
-		form.QuotaDay, form.QuotaTotal = given("quota-day", day), given("quota-total", total)
+		form.QuotaDay = given("quota-day", day)
+		form.QuotaTotal = given("quota-total", total)
 		form.AllowanceMiB = given("allowance-mib", allowance)
 		return form.run(cmd, s)
 	}
@@ -131,10 +132,13 @@ func (f *updateForm) changeGrants(cmd *cobra.Command, s *signing.Session) (*cli.
 			"Nothing to do. %s already has these settings.", o.Name), nil
 	}
 	summary, err := decision.Submit("Update organisation "+o.Name, bodies, nil)
-	if err == nil && len(f.Add)+len(f.Remove) > 0 {
+	if err != nil {
+		return summary, err
+	}
+	if len(f.Add)+len(f.Remove) > 0 {
 		summary.Add("With this change, %s has: %s", o.Name, strings.Join(f.Grants(o, namespaces), " "))
 	}
-	return summary, err
+	return summary, nil
 }
 
 // changeAdmins changes the organisation's admin keys, and how many of them must sign.

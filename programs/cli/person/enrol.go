@@ -1,7 +1,6 @@
 package person
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -44,9 +43,17 @@ To enrol many subscribers, use "quorate person import".`,
 	cli.TimeFlag(cmd, &e.SIMChangedAt, "sim-changed",
 		"when the number last got a SIM, as YYYY-MM-DD or RFC 3339 (default: unknown)")
 	enrol := func(ctx context.Context, api *admin.Client, _ []string) (r persons.EnrolResult, err error) {
+		if err := cli.ExactlyOne(cmd, "phone", "id"); err != nil {
+			return r, input.Usage(err)
+		}
+		if err := cli.ExactlyOne(cmd, "card", "no-card", "id"); err != nil {
+			return r, input.Usage(err)
+		}
 		e.Claims, err = parseClaims(claims, name)
-		flags := cmp.Or(cli.ExactlyOne(cmd, "phone", "id"), cli.ExactlyOne(cmd, "card", "no-card", "id"))
-		if err := cmp.Or(flags, err, e.CheckAttributes()); err != nil {
+		if err != nil {
+			return r, input.Usage(err)
+		}
+		if err := e.CheckAttributes(); err != nil {
 			return r, input.Usage(err)
 		}
 		if card != "" {
@@ -74,12 +81,17 @@ func warnOfDuplicates(cmd *cobra.Command, prefix string, r persons.EnrolResult) 
 // readRow returns the next row, with the proof of its card.
 func readRow(reader *person.CSVReader) (person.Row, error) {
 	row, err := reader.Read()
-	if err == nil && row.Err == nil && row.Card != "" {
-		if row.Possession, row.Err = phone.Possession(row.Card, row.Phone); row.Err != nil {
-			row.Err = reason.New(reason.BadPersonData, "%v", row.Err)
-		}
+	if err != nil {
+		return row, err
 	}
-	return row, err
+	if row.Err != nil || row.Card == "" {
+		return row, nil
+	}
+	row.Possession, err = phone.Possession(row.Card, row.Phone)
+	if err != nil {
+		row.Err = reason.New(reason.BadPersonData, "%v", err)
+	}
+	return row, nil
 }
 
 func newPersonImport() *cobra.Command {

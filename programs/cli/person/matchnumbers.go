@@ -90,10 +90,13 @@ without warnings. It is 3 if an operator did not answer.`,
 			queries[0].IDNumber = *idNumber
 		}
 		report, err := matching.CheckAll(ctx, api, queries, *sources)
-		if err == nil && len(report.Failures) > 0 {
-			err = cli.AfterResult(cli.Exit(cli.ExitUnknown))
+		if err != nil {
+			return nil, err
 		}
-		return &report, err
+		if len(report.Failures) > 0 {
+			return &report, cli.AfterResult(cli.Exit(cli.ExitUnknown))
+		}
+		return &report, nil
 	}, printMatchReport)
 }
 
@@ -121,11 +124,13 @@ func printMatchReport(w io.Writer, report *match.Report) error {
 			table.Add(r.Phone, operators, warning.Kind, warning.Source, warning.Expires.Format(time.RFC3339))
 		}
 	}
-	err := table.Print(w)
+	if err := table.Print(w); err != nil {
+		return err
+	}
 	for _, f := range report.Failures {
 		cli.PrintLine(w, "The results are incomplete, because %s did not answer: %s", f.Source, f.Detail)
 	}
-	return err
+	return nil
 }
 
 func printChanged(format string) func(io.Writer, matching.Changed) error {
@@ -192,9 +197,12 @@ func newMatchList() *cobra.Command {
 		all := []match.Block{}
 		for after := ""; ; after = all[len(all)-1].Phone {
 			page, err := matching.Call[[]match.Block](ctx, api, "list", matching.Change{After: after})
+			if err != nil {
+				return nil, err
+			}
 			all = append(all, page...)
-			if err != nil || len(page) < match.MaxChanges {
-				return all, err
+			if len(page) < match.MaxChanges {
+				return all, nil
 			}
 		}
 	}, cli.Rows([]string{"NUMBER", "REASON", "EXPIRES"}, func(b match.Block) []any {

@@ -79,7 +79,10 @@ func newPersonReport() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().StringVar(&c.To, "to", "", "for ported, the short name of the number's new operator")
-	return personChangeCommand(cmd, &c, func(args []string) error { c.Event = args[1]; return nil })
+	return personChangeCommand(cmd, &c, func(args []string) error {
+		c.Event = args[1]
+		return nil
+	})
 }
 
 // personChangeCommand completes a command that sends one change for the person in its first argument.
@@ -87,7 +90,8 @@ func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args
 	cli.TimeFlag(cmd, &c.Date, "date", "when it happened, as YYYY-MM-DD or RFC 3339 (default: now)")
 	return cli.AdminCommand(cmd,
 		func(ctx context.Context, api *admin.Client, args []string) (r changedPerson, err error) {
-			c.Person, c.Date = args[0], cmp.Or(c.Date, time.Now())
+			c.Person = args[0]
+			c.Date = cmp.Or(c.Date, time.Now())
 			if err := prepare(args); err != nil {
 				return r, input.Usage(err)
 			}
@@ -98,12 +102,18 @@ func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args
 			}
 			warnOfDuplicates(cmd, "", results[0])
 			r.EnrolResult = results[0]
-			if r.Err() != nil || !cli.ListGiven(cmd.Flags(), "group") {
-				return r, r.Err()
+			if err := r.Err(); err != nil {
+				return r, err
+			}
+			if !cli.ListGiven(cmd.Flags(), "group") {
+				return r, nil
 			}
 			view, err := admin.Post[persons.View](ctx, api, persons.Path+"show", persons.Request{Person: r.DID})
+			if err != nil {
+				return r, err
+			}
 			r.Groups = append([]string{}, view.Groups...)
-			return r, err
+			return r, nil
 		}, showChangedPerson)
 }
 

@@ -178,26 +178,34 @@ func (f *approveFlags) decide(p *prompter, r *phone.Request) (bool, error) {
 		f.choice.Code = cmp.Or(f.choice.Code, r.Code)
 		return !f.deny, nil
 	}
-	if approved, err := p.confirm("Approve?"); err != nil || !approved {
+	approved, err := p.confirm("Approve?")
+	if err != nil {
 		return false, err
+	}
+	if !approved {
+		return false, nil
 	}
 	for _, claim := range r.Approval.Claims {
 		if slices.Contains(f.choice.Declined, claim) {
 			continue
 		}
-		if share, err := p.confirm("Share " + cli.Printable(claim) + "?"); err != nil {
+		share, err := p.confirm("Share " + cli.Printable(claim) + "?")
+		if err != nil {
 			return false, err
-		} else if !share {
-			f.choice.Declined = append(f.choice.Declined, claim)
-		} else {
+		}
+		if share {
 			f.choice.TurnedOn = append(f.choice.TurnedOn, claim)
+		} else {
+			f.choice.Declined = append(f.choice.Declined, claim)
 		}
 	}
-	var err error
 	if r.Code != "" && f.choice.Code == "" {
 		f.choice.Code, err = p.ask("Code shown in the browser:")
+		if err != nil {
+			return false, err
+		}
 	}
-	return true, err
+	return true, nil
 }
 
 // A prompter asks questions on a terminal.
@@ -217,5 +225,8 @@ func (p *prompter) ask(question string) (string, error) {
 
 func (p *prompter) confirm(question string) (bool, error) {
 	answer, err := p.ask(question + " [y/N]")
-	return strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes"), err
+	if err != nil {
+		return false, err
+	}
+	return strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes"), nil
 }

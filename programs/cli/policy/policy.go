@@ -91,7 +91,8 @@ quorate policy fetch.`,
 func writePolicy(
 	now *client.Membership, path, members string, old *tlog.Policy, valid time.Duration,
 ) (*shownPolicy, error) {
-	set, log := now.Set, now.Epoch.Tree().Log()
+	set := now.Set
+	log := now.Epoch.Tree().Log()
 	if valid < time.Second {
 		return nil, input.Usage(fmt.Errorf("--valid %s: the policy would expire at once, and an expired policy cannot be updated", valid))
 	}
@@ -267,9 +268,11 @@ The exit code is 0 if the policy is confirmed, and 1 if it is not.`,
 		}
 		return showPolicy(p), nil
 	}, func(w io.Writer, p *shownPolicy) error {
-		err := printPolicy(w, p)
+		if err := printPolicy(w, p); err != nil {
+			return err
+		}
 		fmt.Fprintln(w, "The trust policy is confirmed.")
-		return err
+		return nil
 	})
 }
 

@@ -53,10 +53,13 @@ func changeFlags(cmd *cobra.Command, days int) func(name string, current ...stri
 	return func(name string, current ...string) (accounts.Change, error) {
 		c := accounts.Change{Name: name, Days: days}
 		roles, err := cli.ChangeList(cmd.Flags(), "role", nil, current...)
+		if err != nil {
+			return c, err
+		}
 		for _, role := range roles {
 			c.Roles = append(c.Roles, admin.Role(role))
 		}
-		return c, err
+		return c, nil
 	}
 }
 
@@ -84,10 +87,13 @@ func createAdminFile(path string, obtain func() (admin.File, error)) error {
 // caller's.
 func fetchToken(ctx context.Context, api *admin.Client, route string, in any, a *admin.Admin) (admin.File, error) {
 	var credential accounts.Credential
-	err := api.Call(ctx, http.MethodPost, accounts.Path+route, in, &credential)
+	if err := api.Call(ctx, http.MethodPost, accounts.Path+route, in, &credential); err != nil {
+		return admin.File{}, err
+	}
+	*a = credential.Admin
 	file := api.File()
-	file.Token, *a = credential.Token, credential.Admin
-	return file, err
+	file.Token = credential.Token
+	return file, nil
 }
 
 func newAdminAdd() *cobra.Command {
@@ -158,10 +164,12 @@ would have. Without arguments, the command replaces your own token in your admin
 			}
 			if len(args) > 0 || *out != "" {
 				err = createAdminFile(*out, obtain)
-			} else if err = createAdminFile(api.Path()+".new", obtain); err == nil {
-				err = os.Rename(api.Path()+".new", api.Path())
+				return a, err
 			}
-			return a, err
+			if err := createAdminFile(api.Path()+".new", obtain); err != nil {
+				return a, err
+			}
+			return a, os.Rename(api.Path()+".new", api.Path())
 		}, printAdmin)
 }
 

@@ -58,7 +58,10 @@ func fetchTrail(
 	ctx context.Context, api *admin.Client,
 ) (audittrail.Header, iter.Seq2[audittrail.Record, error], error) {
 	h, err := admin.Post[audittrail.Header](ctx, api, operator.AuditStatusPath, nil)
-	return h, admin.Items[audittrail.Record](ctx, api, operator.AuditExportPath, new(admin.PageRequest)), err
+	if err != nil {
+		return h, nil, err
+	}
+	return h, admin.Items[audittrail.Record](ctx, api, operator.AuditExportPath, new(admin.PageRequest)), nil
 }
 
 func newAuditExport() *cobra.Command {

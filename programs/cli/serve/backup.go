@@ -36,11 +36,14 @@ Other users of the machine can see a command line, so prefer a password file: ad
 			return nil, err
 		}
 		moved, err := operator.MoveDatabase(cmd.Context(), cfg, config, to, time.Now)
+		if err != nil {
+			return nil, err
+		}
 		old := cfg.SQLite() + operator.MovedSuffix
 		return cli.Summarise(map[string]any{"tables": moved.Tables, "rows": moved.Rows, "old_database": old},
 			"Moved %d rows in %d tables to PostgreSQL, and changed %s.", moved.Rows, moved.Tables, config).
 			Add("Start the daemon. Then delete %s, because erasures do not reach it.", old).
-			Add("From now on, a backup also needs pg_dump."), err
+			Add("From now on, a backup also needs pg_dump."), nil
 	}, cli.ShowSummary)
 }
 
@@ -76,9 +79,10 @@ and trusts the running instance for its records.`,
 	cli.Require(cmd, "config")
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (out cloned, _ error) {
 		cfg, err := installation.ReadService(*config)
-		if err == nil {
-			out.Entries, err = operator.Clone(ctx, cfg, api)
+		if err != nil {
+			return out, err
 		}
+		out.Entries, err = operator.Clone(ctx, cfg, api)
 		return out, err
 	}, cli.Line(func(out cloned) string {
 		return fmt.Sprintf("copied a mirror of %d log entries; start the new instance", out.Entries)

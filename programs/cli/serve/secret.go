@@ -55,8 +55,11 @@ func newSecretAdd() *cobra.Command {
 		Example: "  quorate serve secret add --config svc/quorate.json"}
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, _ []string) (*cli.Summary, error) {
 		id, err := operator.AddSecretKey(ctx, cfg)
+		if err != nil {
+			return nil, err
+		}
 		return cli.Summarise(map[string]string{"id": id}, "Added the key %s to %s.", id, cfg.Path(cfg.SecretKey)).
-			Add("Back that file up, and copy it to every other instance. Then run: quorate serve secret rotate"), err
+			Add("Back that file up, and copy it to every other instance. Then run: quorate serve secret rotate"), nil
 	})
 }
 
@@ -66,11 +69,14 @@ func newSecretRemove() *cobra.Command {
 	cli.Irreversible(cmd, "This moves the old keys out of the key file.")
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, _ []string) (*cli.Summary, error) {
 		ids, err := operator.RemoveSecretKeys(ctx, cfg)
+		if err != nil {
+			return nil, err
+		}
 		text := "The key file has no old key."
 		if len(ids) > 0 {
 			text = fmt.Sprintf("Moved %s to %s, which only older backups need.",
 				cli.Count(len(ids), "key"), cfg.Path(cfg.SecretKey)+secrets.RetiredSuffix)
 		}
-		return cli.Summarise(map[string][]string{"removed": ids}, "%s", text), err
+		return cli.Summarise(map[string][]string{"removed": ids}, "%s", text), nil
 	})
 }

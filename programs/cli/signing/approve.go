@@ -85,7 +85,8 @@ func (s *Session) confirmRevivals(f *offer.File) error {
 func (s *Session) printReview(f *offer.File, names *offer.Directory) {
 	w := s.cmd.ErrOrStderr()
 	r := newReport("", f.Terms, f.Signers, names)
-	r.Operations, r.Count = f.Review(names), len(f.Operations)
+	r.Operations = f.Review(names)
+	r.Count = len(f.Operations)
 	r.ChannelName = s.Client.Name()
 	r.signing = keyIDs(s.Keys)
 	fmt.Fprintln(w) // The command may have printed something of its own.

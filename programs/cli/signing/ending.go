@@ -36,7 +36,9 @@ func (e *Ending) Print(w io.Writer) {
 	}
 	var crowded []string
 	if rows(notes) > screenRows/2 {
-		effects, notes, crowded = effects+notes, "", strings.Split(strings.TrimSpace(notes), "\n")
+		crowded = strings.Split(strings.TrimSpace(notes), "\n")
+		effects += notes
+		notes = ""
 	}
 	var short string
 	for room := 4 * screenColumns; room > 0; room /= 2 {

@@ -1,7 +1,6 @@
 package signing
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -41,14 +40,18 @@ func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, err
 		return nil, err
 	}
 	r := &Review{Names: &offer.Directory{}, cmd: cmd, client: c, path: path}
-	if r.File, err = offer.Parse(data); err == nil && c != nil {
+	r.File, err = offer.Parse(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if c != nil {
 		r.Names, err = offer.LookUp(cmd.Context(), c, r.File)
 		if cmd.Flags().Changed("submit") {
 			err = r.unfinished(err)
 		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
 	}
 	r.effects = r.File.Review(r.Names)
 	return r, nil
@@ -56,7 +59,9 @@ func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, err
 
 func (r *Review) report() *Report {
 	x := newReport(r.path, r.File.Terms, r.File.Missing(), r.Names)
-	x.Operations, x.Count, x.Plan = r.effects, len(r.File.Operations), r.File.Plan() != nil
+	x.Operations = r.effects
+	x.Count = len(r.File.Operations)
+	x.Plan = r.File.Plan() != nil
 	if r.client != nil {
 		x.Verified = true
 		x.ChannelName = r.client.Name()
@@ -79,7 +84,8 @@ func (r *Review) List() {
 		r.effects = nil
 	}
 	for _, op := range r.File.Operations {
-		if x := r.Names.Describe(op); cli.WantsJSON(r.cmd) {
+		x := r.Names.Describe(op)
+		if cli.WantsJSON(r.cmd) {
 			r.effects = append(r.effects, *x)
 		} else {
 			fmt.Fprintln(r.cmd.OutOrStdout(), x.Line())
@@ -91,8 +97,11 @@ func (r *Review) List() {
 // and asks.
 func (r *Review) Accept(keys []ledger.Signer) error {
 	r.Show()
-	if err := r.Check(keys); err != nil || len(keys) == 0 {
+	if err := r.Check(keys); err != nil {
 		return err
+	}
+	if len(keys) == 0 {
+		return nil
 	}
 	if transfer, ok := r.File.Operations[0].(*ledger.Transfer); ok { // An offer has only one recipient.
 		if err := r.Names.CheckRecipient(transfer.To, keys); err != nil {
@@ -136,7 +145,8 @@ func (r *Review) Sign(keys []ledger.Signer) error {
 
 // Finish ends a review that does not submit the offer. It returns an error if the offer has expired.
 func (r *Review) Finish() error {
-	if out := r.cmd.OutOrStdout(); cli.WantsJSON(r.cmd) {
+	out := r.cmd.OutOrStdout()
+	if cli.WantsJSON(r.cmd) {
 		if err := cli.PrintJSON(out, r.report()); err != nil {
 			return err
 		}
@@ -149,32 +159,42 @@ func (r *Review) Finish() error {
 
 // Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation, or if a
 // device that the offer revokes is not stopped afterwards.
-func (r *Review) Submit() (verdicts []ledger.Verdict, err error) {
+func (r *Review) Submit() ([]ledger.Verdict, error) {
 	x := r.report()
-	if failed := r.File.Submit(r.cmd.Context(), r.client, time.Now(), func(op any, v ledger.Verdict) error {
+	var verdicts []ledger.Verdict
+	refused := false
+	err := r.File.Submit(r.cmd.Context(), r.client, time.Now(), func(op any, v ledger.Verdict) error {
 		res := result{Summary: r.Names.Describe(op).Summary, Code: v.Code, Reason: v.Code.String()}
 		if v.Code.OK() {
 			res.LogIndex = v.LogIndex
 		} else {
 			res.Detail = reason.Of(v.Code).Sentence
-			err = cli.Exit(cli.ExitNo)
+			refused = true
 		}
 		x.Results = append(x.Results, res)
 		verdicts = append(verdicts, v)
 		return nil
-	}); failed != nil {
-		return nil, r.unfinished(failed)
+	})
+	if err != nil {
+		return nil, r.unfinished(err)
 	}
-	if failed := r.checkStopped(x, verdicts); failed != nil {
-		err = fmt.Errorf("checking whether the devices are stopped: %w", failed)
-	} else if len(x.NotStopped) > 0 {
-		err = cli.Exit(cli.ExitNo)
-	}
+
+	// The operations are on the ledger, so their results are printed even if this check fails.
+	checkErr := r.checkStopped(x, verdicts)
 	if cli.WantsJSON(r.cmd) {
-		return verdicts, cmp.Or(cli.PrintJSON(r.cmd.OutOrStdout(), x), err)
+		if err := cli.PrintJSON(r.cmd.OutOrStdout(), x); err != nil {
+			return verdicts, err
+		}
+	} else {
+		x.printResults(r.cmd.OutOrStdout())
 	}
-	x.printResults(r.cmd.OutOrStdout())
-	return verdicts, err
+	if checkErr != nil {
+		return verdicts, fmt.Errorf("checking whether the devices are stopped: %w", checkErr)
+	}
+	if refused || len(x.NotStopped) > 0 {
+		return verdicts, cli.Exit(cli.ExitNo)
+	}
+	return verdicts, nil
 }
 
 // unfinished passes an error through [cli.NotRevoked] if the offer revokes something.
@@ -273,7 +293,8 @@ func (r *Report) printEffects(w io.Writer) {
 	if !r.Expires.IsZero() {
 		cli.PrintLine(w, "expires  %s", r.Expires.Format(time.RFC3339))
 	}
-	if n := describe.Number(r.Count); r.Count > 1 && r.AllOrNothing {
+	n := describe.Number(r.Count)
+	if r.Count > 1 && r.AllOrNothing {
 		cli.PrintLine(w, "contains %s operations, which succeed or fail together", n)
 	} else if r.Count > 1 {
 		cli.PrintLine(w, "contains %s operations, which succeed or fail separately", n)

@@ -161,8 +161,11 @@ func (s *Session) cosigner(name string) (ledger.Hash, error) {
 // that organisation's newest usable service key that has the right to accept transfers.
 func (s *Session) Recipient(name string, serviceKey bool) (ledger.OrgID, error) {
 	id, err := (&cli.Resolver{Client: s.Client}).Organisation(s.Ctx, name)
-	if err != nil || !serviceKey {
-		return id, err
+	if err != nil {
+		return ledger.OrgID{}, err
+	}
+	if !serviceKey {
+		return id, nil
 	}
 	return id, s.addServiceKey(id, name)
 }
@@ -354,7 +357,10 @@ func (s *Session) write(terms offer.Terms, transactions [][][]byte) error {
 	if err := s.SaveOffer(terms, transactions); err != nil {
 		return err
 	}
-	return cmp.Or[error](s.PrintOffer(terms), Offered)
+	if err := s.PrintOffer(terms); err != nil {
+		return err
+	}
+	return Offered
 }
 
 // SaveOffer writes the --offer file with the signatures of the session's keys, and prints no result.
@@ -371,10 +377,11 @@ func (s *Session) SaveOffer(terms offer.Terms, transactions [][][]byte) error {
 		return input.Usage(err)
 	}
 	if s.WillAsk() {
-		if err := s.approve(f); err != nil {
-			return err
-		}
-	} else if err := s.confirmRevivals(f); err != nil {
+		err = s.approve(f)
+	} else {
+		err = s.confirmRevivals(f)
+	}
+	if err != nil {
 		return err
 	}
 	if err := f.Sign(s.Keys...); err != nil {

@@ -1,7 +1,6 @@
 package signing
 
 import (
-	"cmp"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -80,8 +79,11 @@ func (f *signFlags) run(path string) error {
 		return f.signOffer(path)
 	}
 	result, err := f.signCall(path)
-	if err != nil || !cli.WantsJSON(f.Cmd) {
+	if err != nil {
 		return err
+	}
+	if !cli.WantsJSON(f.Cmd) {
+		return nil
 	}
 	return cli.PrintJSON(f.Cmd.OutOrStdout(), result)
 }
@@ -127,7 +129,10 @@ func (f *signFlags) signOffer(path string) (err error) {
 	if errors.Is(err, client.ErrNoNode) && !f.submit {
 		return fmt.Errorf("%w; use --offline to continue without names", err)
 	}
-	if err := cmp.Or(err, f.expect("an offer", nil, []string{"submit", "list"})); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := f.expect("an offer", nil, []string{"submit", "list"}); err != nil {
 		return err
 	}
 	keys, err := input.ReadSigners(f.signers)
@@ -163,7 +168,10 @@ func (f *signFlags) signOffer(path string) (err error) {
 
 func (f *signFlags) signCall(path string) (*cli.Summary, error) {
 	file, err := ReadCallFile(path)
-	if err := cmp.Or(err, f.expect("a call", []string{"contract"}, nil)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := f.expect("a call", []string{"contract"}, nil); err != nil {
 		return nil, err
 	}
 	if len(f.signers) > 0 && file.Call.Contract != f.contract {
@@ -187,15 +195,11 @@ func (f *signFlags) signCall(path string) (*cli.Summary, error) {
 		return nil, err
 	}
 	shown, err = WriteCallFile(path, file, keys)
-	return shown, f.done(path, err)
-}
-
-// done reports that a signature is in a file, unless err says that writing it failed.
-func (f *signFlags) done(path string, err error) error {
-	if err == nil {
-		cli.PrintLine(f.review(), "Signed. The signature is in %s.", path)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	cli.PrintLine(f.review(), "Signed. The signature is in %s.", path)
+	return shown, nil
 }
 
 // PrintKeys prints one line for each key. width is the width of the column of labels.

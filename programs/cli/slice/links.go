@@ -125,14 +125,16 @@ func (f *offerForm) terms() (t slicing.Terms, err error) {
 	for i, text := range f.slices {
 		err = errors.Join(err, t.Slices[i].UnmarshalText([]byte(text)))
 	}
-	if f.evidence != "" && err == nil {
-		var document []byte
-		document, err = os.ReadFile(f.evidence)
-		hash := sha256.Sum256(document)
-		t.Contract = hex.EncodeToString(hash[:])
-	}
 	if err != nil {
 		return t, input.Usage(err)
+	}
+	if f.evidence != "" {
+		document, err := os.ReadFile(f.evidence)
+		if err != nil {
+			return t, input.Usage(err)
+		}
+		hash := sha256.Sum256(document)
+		t.Contract = hex.EncodeToString(hash[:])
 	}
 	return t, nil
 }
@@ -235,9 +237,11 @@ func newChange(action slicing.Action, result, short string) *cobra.Command {
 			err = s.store.Unblock(id)
 		default:
 			var o *slicing.Orchestrator
-			if o, err = s.orchestrator(); err == nil {
-				err = o.Change(cmd.Context(), action, id)
+			o, err = s.orchestrator()
+			if err != nil {
+				return nil, err
 			}
+			err = o.Change(cmd.Context(), action, id)
 		}
 		if err != nil {
 			return nil, err

@@ -129,10 +129,11 @@ func (f *explainForm) request() (*slicing.Request, error) {
 	}
 	h.Method = cmp.Or(f.method, h.Method)
 	r, err := slicing.ParseRequest(h, body)
-	if err == nil {
-		r.Outbound = f.outbound
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+	r.Outbound = f.outbound
+	return r, nil
 }
 
 func (f *explainForm) run(file string) (*cli.Summary, error) {

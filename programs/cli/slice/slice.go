@@ -3,7 +3,6 @@
 package slice
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,10 @@ func (s *signing) orchestrator() (*slicing.Orchestrator, error) {
 		return nil, input.Usage(err)
 	}
 	c, err := s.Client()
-	return &slicing.Orchestrator{Client: c, Key: key, Store: s.store}, err
+	if err != nil {
+		return nil, err
+	}
+	return &slicing.Orchestrator{Client: c, Key: key, Store: s.store}, nil
 }
 
 // following holds the flags of a command that keeps a view.
@@ -99,7 +101,9 @@ func (f *following) flags(cmd *cobra.Command) {
 
 // open returns a follower that is up to date if a node is reachable. It fails if it has never reached one.
 func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error) {
-	f.log = cmp.Or(f.log, slog.New(slog.NewTextHandler(f.Cmd.ErrOrStderr(), nil)))
+	if f.log == nil {
+		f.log = slog.New(slog.NewTextHandler(f.Cmd.ErrOrStderr(), nil))
+	}
 	cfg := slicing.FollowerConfig{Store: f.store, Name: name, MaxAge: f.maxAge, Log: f.log, Now: time.Now}
 	if needsPLMN && len(f.plmns) == 0 {
 		return nil, cli.Needs(map[string]string{"plmn": ""})
@@ -138,9 +142,10 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 		ctx, cancel = context.WithTimeout(ctx, catchUp)
 		defer cancel()
 	}
-	if err := follower.Update(ctx); follower.View().AsOf.IsZero() && err != nil {
-		return nil, errors.Join(err, follower.Close())
-	} else if err != nil {
+	if err := follower.Update(ctx); err != nil {
+		if follower.View().AsOf.IsZero() {
+			return nil, errors.Join(err, follower.Close())
+		}
 		f.log.Warn("using the stored view", "as_of", follower.View().AsOf, "error", err)
 	}
 	return follower, nil

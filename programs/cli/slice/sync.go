@@ -1,7 +1,6 @@
 package slice
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"os"
@@ -57,12 +56,17 @@ not say that a certificate is revoked. "quorate slice gate" does both.`,
 		}
 		apply := func(v *slicing.View) error {
 			wrote, err := s.Apply(cmd.Context(), v, time.Now())
-			if wrote {
-				partners := len(v.Bundles(time.Now()))
-				return cmp.Or(err, emit(cli.Summarise(map[string]any{"dir": s.Dir, "partners": partners},
-					"synced  %s  partners: %d", s.Dir, partners)))
+			if !wrote {
+				return err
 			}
-			return err
+			// The files have changed, so the command says so even if the hook has failed.
+			partners := len(v.Bundles(time.Now()))
+			printErr := emit(cli.Summarise(map[string]any{"dir": s.Dir, "partners": partners},
+				"synced  %s  partners: %d", s.Dir, partners))
+			if err != nil {
+				return err
+			}
+			return printErr
 		}
 		if once {
 			if err := apply(follower.View()); err != nil {
@@ -87,11 +91,12 @@ func (f *following) keepApplying(
 	report := d.Reported("files")
 	d.Go(func(ctx context.Context) {
 		follower.Run(ctx, func(v *slicing.View) {
-			err := apply(v)
-			if err != nil {
+			if err := apply(v); err != nil {
 				f.log.Error("cannot apply the view", "error", err)
+				report(err)
+				return
 			}
-			report(cmp.Or(err, s.HookErr()))
+			report(s.HookErr())
 		})
 	})
 	d.Start()
@@ -103,7 +108,9 @@ func runHook(ctx context.Context, cmd *cobra.Command, command, dir string) error
 	defer cancel()
 	hook := exec.CommandContext(ctx, "/bin/sh", "-c", command)
 	hook.Env = append(os.Environ(), "QUORATE_SLICE_OUT="+dir)
-	hook.Stdout, hook.Stderr, hook.WaitDelay = cmd.ErrOrStderr(), cmd.ErrOrStderr(), time.Second
+	hook.Stdout = cmd.ErrOrStderr()
+	hook.Stderr = cmd.ErrOrStderr()
+	hook.WaitDelay = time.Second
 	if err := hook.Run(); err != exec.ErrWaitDelay { // a daemon that the hook started may keep its output open
 		return err
 	}

@@ -160,18 +160,22 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
 	}
 	if reader, _ := j.ReaderKey(); j.operator && reader != nil && j.channel != "main" { // config reports a bad key.
-		j.operator, j.form.Roles = false, append(j.form.Roles, "operator") // A service cannot read a private channel.
+		// A service cannot read a private channel.
+		j.operator = false
+		j.form.Roles = append(j.form.Roles, "operator")
 	}
 	if err := j.askMissing(); err != nil {
 		return nil, err
 	}
 	cfg, err := j.config()
-	if err == nil {
-		cfg.Service, err = j.serviceOrNil()
+	if err != nil {
+		return nil, input.Usage(err)
 	}
-	if err == nil {
-		cfg.Seat, err = j.seatOrNil(j.runsNode())
+	cfg.Service, err = j.serviceOrNil()
+	if err != nil {
+		return nil, input.Usage(err)
 	}
+	cfg.Seat, err = j.seatOrNil(j.runsNode())
 	if err != nil {
 		return nil, input.Usage(err)
 	}
@@ -199,44 +203,55 @@ func (j *joinFlags) askList(list *[]string, question string) error {
 		return nil
 	}
 	var answer string
-	err := cli.Prompt(j.Cmd, &answer, question, "")
+	if err := cli.Prompt(j.Cmd, &answer, question, ""); err != nil {
+		return err
+	}
 	*list = strings.Fields(strings.ReplaceAll(answer, ",", " "))
-	return err
+	return nil
 }
 
 // askLedger asks for the ledger's URL and fingerprint at a terminal, and returns the values that are required.
 func (j *joinFlags) askLedger() (required map[string]string, err error) {
-	if err = j.askList(&j.Nodes, "URL of a member's node, such as http://ca.corp.example:8440"); err == nil {
-		err = j.askList(&j.confirmed,
-			"The fingerprint from two members, or from the only one, each as MEMBER=FINGERPRINT")
+	if err := j.askList(&j.Nodes, "URL of a member's node, such as http://ca.corp.example:8440"); err != nil {
+		return nil, err
 	}
-	return map[string]string{"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, "")}, err
+	err = j.askList(&j.confirmed, "The fingerprint from two members, or from the only one, each as MEMBER=FINGERPRINT")
+	if err != nil {
+		return nil, err
+	}
+	return map[string]string{"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, "")}, nil
 }
 
 // askMissing asks for the required values at a terminal, and returns a usage error if one is still missing.
 func (j *joinFlags) askMissing() error {
 	required, err := j.askLedger()
-	ask := func(value *string, question, suggestion string) {
-		if err == nil {
-			err = cli.Prompt(j.Cmd, value, question, suggestion)
-		}
+	if err != nil {
+		return err
 	}
-	ask(&j.form.Name, "Short name of your organisation", "")
+	if err := cli.Prompt(j.Cmd, &j.form.Name, "Short name of your organisation", ""); err != nil {
+		return err
+	}
 	required["org"] = j.form.Name
 	if j.runsNode() {
-		ask(&j.seat.Host, "Name at which the members reach this machine", "")
+		if err := cli.Prompt(j.Cmd, &j.seat.Host, "Name at which the members reach this machine", ""); err != nil {
+			return err
+		}
 		required["host"] = j.seat.Host
 	}
 	if j.operator {
 		j.service.Host = cmp.Or(j.service.Host, j.seat.Host)
-		ask(&j.service.Host, "Name at which clients reach your CA", "")
+		if err := cli.Prompt(j.Cmd, &j.service.Host, "Name at which clients reach your CA", ""); err != nil {
+			return err
+		}
 		required["service-host"] = j.service.Host
 	}
-	if j.vendor && err == nil {
-		err = j.askList(&j.namespaces, "Names of your devices, such as serial:ACME- dns:acme.example")
+	if j.vendor {
+		if err := j.askList(&j.namespaces, "Names of your devices, such as serial:ACME- dns:acme.example"); err != nil {
+			return err
+		}
 		required["namespace"] = strings.Join(j.namespaces, "")
 	}
-	return cmp.Or(err, cli.Needs(required))
+	return cli.Needs(required)
 }
 
 // config converts the flags, apart from those of the node and the service.
@@ -270,7 +285,8 @@ func (j *joinFlags) config() (cfg joining.Config, err error) {
 
 // organisation returns the registration that the flags ask for, without the role member.
 func (j *joinFlags) organisation() bootstrap.OrgForm {
-	form, given := j.form, j.Cmd.Flags().Changed
+	form := j.form
+	given := j.Cmd.Flags().Changed
 	form.LegalName = cmp.Or(form.LegalName, form.Name)
 	if j.operator {
 		form.Roles = append(form.Roles, "operator")

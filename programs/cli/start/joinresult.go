@@ -149,26 +149,32 @@ func (j *joinFlags) connect(policyFile string, cfg client.Config) (*client.Clien
 
 // saveContext saves the folder's context. The folder is usable without one, so a failure is only reported.
 func (j *joinFlags) saveContext(s *cli.Summary, r *joined, file *installation.File) {
-	nodes, policy := j.Nodes, j.path(installation.PolicyFile)
+	nodes := j.Nodes
+	policy := j.path(installation.PolicyFile)
 	if file != nil && file.Node != nil { // Its own node serves clients only once it is a member.
 		nodes = append(slices.Clone(nodes), file.NodeURL())
 	}
-	folder := cli.FolderContext{Name: contextName(r.Organisation, j.channel), Nodes: nodes, Policy: policy}
-	folder.KeyDir = j.path(installation.OfflineDir)
+	folder := cli.FolderContext{
+		Name:   contextName(r.Organisation, j.channel),
+		Nodes:  nodes,
+		Policy: policy,
+		KeyDir: j.path(installation.OfflineDir),
+	}
 	if j.operator {
 		folder.Service = j.path(installation.AdminFile)
 	}
 	name, current, err := cli.SaveContext(j.Cmd.Context(), folder)
-	if err == nil && j.operator {
+	if err != nil {
+		s.Add("No context was saved: %v. Other commands need --node and --policy %s.", err, quote(policy))
+		return
+	}
+	if j.operator {
 		_ = os.Remove(folder.Service) // A second copy in offline/ does no harm.
 	}
 	r.Context = name
-	switch {
-	case err != nil:
-		s.Add("No context was saved: %v. Other commands need --node and --policy %s.", err, quote(policy))
-	case name != current:
+	if name != current {
 		s.Add("Saved the context %s. To switch to it from %s, run: quorate context use %s", name, current, name)
-	default:
+	} else {
 		s.Add("Saved the context %s, which other commands now use.", name)
 	}
 }

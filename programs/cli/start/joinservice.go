@@ -25,13 +25,17 @@ func (j *joinFlags) addServiceFlags(cmd *cobra.Command) {
 
 // serviceOrNil returns the service that the flags describe, or nil if the organisation runs none.
 func (j *joinFlags) serviceOrNil() (*joining.Service, error) {
-	switch err := j.service.CA.Open(j.operator); {
+	switch {
 	case len(j.signing.Signers) > 0 || j.signing.Offer != "":
 		return nil, errors.New("--signer and --offer are for a later run, when the folder exists; leave them out")
 	case !j.operator && j.service.Host != "":
 		return nil, errors.New("--service-host is for an operator; add --operator")
-	case !j.operator || err != nil:
+	}
+	if err := j.service.CA.Open(j.operator); err != nil {
 		return nil, err
+	}
+	if !j.operator {
+		return nil, nil
 	}
 	j.service.Port = j.seat.Port
 	return &j.service, nil

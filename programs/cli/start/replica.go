@@ -12,10 +12,13 @@ import (
 
 // createReplica runs "quorate join --replica". It saves no context, because a replica answers only some of what
 // commands ask.
-func (j *joinFlags) createReplica() (_ *cli.Summary, err error) {
-	err = j.onlyFlags("replica confirmed channel host port pkcs11", "a replica applies for nothing, so leave out --%s")
+func (j *joinFlags) createReplica() (*cli.Summary, error) {
+	err := j.onlyFlags("replica confirmed channel host port pkcs11", "a replica applies for nothing, so leave out --%s")
+	if err != nil {
+		return nil, err
+	}
 	required := map[string]string{"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, "")}
-	if err := cmp.Or(err, cli.Needs(required)); err != nil {
+	if err := cli.Needs(required); err != nil {
 		return nil, err
 	}
 	cfg, err := j.config()

@@ -69,13 +69,15 @@ type credential struct {
 func newResult(c *installation.Created, here bool) *result {
 	r := &result{Organisation: c.Organisation, Node: c.File.NodeURL(), created: c, elsewhere: !here}
 	r.Config = r.path(installation.ConfigName)
-	if url := c.NodeURL(); c.Open {
+	if c.Open {
+		url := c.NodeURL()
 		r.Customers = &customers{url, url + member.OCSPPrefix, fmt.Sprintf("%x", c.Fingerprint)}
 	}
 	if !c.File.HasService() {
 		return r
 	}
-	r.Root, r.AdminFile = r.path(installation.RootName), r.path(installation.AdminFile)
+	r.Root = r.path(installation.RootName)
+	r.AdminFile = r.path(installation.AdminFile)
 	if c.Predecessor != nil {
 		return r
 	}
@@ -115,7 +117,8 @@ func (r *result) addCommands() {
 		}
 		client := clientline.Enrolment{ID: k.ID, Secret: k.Secret, Name: k.Name, Directory: r.ACME, Root: root,
 			Email: "admin@" + c.DNS}
-		r.Commands["lego"], r.Commands["certbot"] = client.Lego(), client.Certbot()
+		r.Commands["lego"] = client.Lego()
+		r.Commands["certbot"] = client.Certbot()
 		r.Commands["credential"] = "quorate authority credential add --allow NAME." + c.DNS + r.flags(true)
 	}
 	if c.Vendor {

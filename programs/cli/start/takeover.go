@@ -45,9 +45,10 @@ func takeOver(cmd *cobra.Command, cfg installation.CreateConfig, stepPath string
 		Addresses: stepca.Resolve(ctx, source.ChallengedNames(now)),
 		Now:       now,
 	})
-	if err == nil {
-		cfg.Port, err = t.Plan.ChoosePorts(cfg.Port)
+	if err != nil {
+		return nil, input.Usage(err)
 	}
+	cfg.Port, err = t.Plan.ChoosePorts(cfg.Port)
 	if err != nil {
 		return nil, input.Usage(err)
 	}

@@ -88,10 +88,11 @@ func printView(w io.Writer, v *view) error {
 // preview asks an operator's service whom the request concerns.
 func (v *view) preview(ctx context.Context, svc *cli.Service) {
 	api, err := svc.Client()
-	if err == nil {
-		err = api.Call(ctx, http.MethodPost, signin.PreviewPath, v.opening, &v.Preview)
-	}
 	if err != nil {
+		v.NoPreview = err.Error()
+		return
+	}
+	if err := api.Call(ctx, http.MethodPost, signin.PreviewPath, v.opening, &v.Preview); err != nil {
 		v.NoPreview = err.Error()
 	}
 }
@@ -174,7 +175,10 @@ With --offer, the other admins sign on their own machines with "quorate sign". T
 				return nil, err
 			}
 			v.preview(cmd.Context(), &svc)
-			if err := cmp.Or(printView(cmd.ErrOrStderr(), v), cli.NeedsAnswer(cmd)); err != nil {
+			if err := printView(cmd.ErrOrStderr(), v); err != nil {
+				return nil, err
+			}
+			if err := cli.NeedsAnswer(cmd); err != nil {
 				return nil, err
 			}
 			s.Ask("An approval cannot be withdrawn.")

@@ -72,7 +72,8 @@ func (f *requestFlags) run(cmd *cobra.Command, c *client.Client, _ []string) (_ 
 	// After any other error, the request may be on the ledger.
 	if code, ok := reason.CodeOf(err); ok && code.Verdict() {
 		return nil, errors.Join(err, os.Remove(f.out))
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	return cli.Summarise(map[string]string{"id": opening.ID, "file": f.out, "recipient": key.Recipient().String()},
