@@ -163,10 +163,14 @@ func registeredKeys(ctx context.Context, c *client.Client, found []Key) (keys []
 	get := record.GetterOf(ctx, c)
 	for _, k := range found {
 		known, err := get.Into(record.KindRegistry, k.ID[:], &k.RegisteredKey)
-		if known && err == nil {
-			k.Organisation.ID = k.Owner
-			known, err = get.Into(record.KindOrg, k.Owner[:], &k.Organisation.Org)
+		if err != nil {
+			return nil, err
 		}
+		if !known {
+			continue
+		}
+		k.Organisation.ID = k.Owner
+		known, err = get.Into(record.KindOrg, k.Owner[:], &k.Organisation.Org)
 		if err != nil {
 			return nil, err
 		}

@@ -276,9 +276,12 @@ func join(command, arguments []string) []string {
 // inherit returns a command with those flags of the outer command that it has too.
 func (s *Server) inherit(root *cobra.Command, command []string) []string {
 	cmd, _, err := root.Find(command)
+	if err != nil {
+		return command
+	}
 	for _, flag := range s.cfg.Inherited {
-		if name := "--" + flag[0]; err == nil && cmd.Flags().Lookup(flag[0]) != nil {
-			command = append(slices.Clip(command), name, flag[1])
+		if cmd.Flags().Lookup(flag[0]) != nil {
+			command = append(slices.Clip(command), "--"+flag[0], flag[1])
 		}
 	}
 	return command

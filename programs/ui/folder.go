@@ -35,11 +35,14 @@ func Open(path string) (*os.File, error) {
 
 func checkRegular(path string) error {
 	info, err := os.Lstat(path)
-	if err == nil && !info.Mode().IsRegular() {
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
 		return reason.New(reason.NotAuthorised,
 			"%s is a link or another special file, and the pages use only regular files; remove it", path)
 	}
-	return err
+	return nil
 }
 
 // checkFiles returns an error unless the action's command can safely use its files. dir gets the uploads that it keeps.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"mime/multipart"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -31,7 +30,8 @@ type form struct {
 
 // Form adds a section with the form of an action. It translates the title, which may be empty.
 func (r *Request) Form(title string, a Action) *view.Section {
-	s, root := r.Add(title, ""), r.s.cfg.Root()
+	s := r.Add(title, "")
+	root := r.s.cfg.Root()
 	cmd, _, err := root.Find(a.Command)
 	if err != nil || cmd.HasSubCommands() {
 		r.err = fmt.Errorf("there is no command %q", a.Command)
@@ -134,7 +134,8 @@ func (s *Server) submit(w http.ResponseWriter, req *http.Request) {
 func (s *Server) refuseForm(w http.ResponseWriter, req *http.Request, err error) {
 	v := &jobView{Request: s.newRequest(req), State: failed, Error: view.Clean(err.Error())}
 	if fault, ok := errors.AsType[*fieldError](err); ok {
-		v.Field, v.Error = fault.field, v.T(fault.text)
+		v.Field = fault.field
+		v.Error = v.T(fault.text)
 	}
 	s.render(w, http.StatusOK, "job", v)
 }
@@ -168,12 +169,18 @@ func (f *form) receive(r *http.Request, dir string) (map[string][]string, error)
 // readParts reads a multipart form. It saves each upload in dir, and takes its name as the field's value.
 func (f *form) readParts(r *http.Request, dir string) (map[string][]string, error) {
 	parts, err := r.MultipartReader()
+	if err != nil {
+		return nil, fmt.Errorf("receiving the form: %w", err)
+	}
 	values := map[string][]string{}
 	room := int64(maxValues)
-	for err == nil {
-		var part *multipart.Part
-		if part, err = parts.NextPart(); err != nil {
-			break
+	for {
+		part, err := parts.NextPart()
+		if err == io.EOF {
+			return values, nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("receiving the form: %w", err)
 		}
 		var value []byte
 		name := part.FormName()
@@ -186,16 +193,15 @@ func (f *form) readParts(r *http.Request, dir string) (map[string][]string, erro
 			value = []byte(fileName(part.FileName()))
 			err = save(filepath.Join(dir, string(value)), part)
 		}
+		if err != nil {
+			return nil, fmt.Errorf("receiving the form: %w", err)
+		}
 		room -= int64(len(value)) + 1
 		if room <= 0 {
 			return nil, &fieldError{name, "This is too long."}
 		}
 		values[name] = append(values[name], string(value))
 	}
-	if err != io.EOF {
-		return nil, fmt.Errorf("receiving the form: %w", err)
-	}
-	return values, nil
 }
 
 // keep copies a file of an earlier result, which the server may have forgotten.

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -94,11 +93,10 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 	if j.form.Effect != "" && !j.ask(ctx, "", nil) {
 		return errDeclined
 	}
-	stopped := j.form.checkFiles(s.cfg.Dir)
-	out := io.Writer(j)
-	if stopped != nil {
-		return stopped
+	if err := j.form.checkFiles(s.cfg.Dir); err != nil {
+		return err
 	}
+	out := io.Writer(j)
 	if name := j.form.Stdout; name != "" {
 		file, err := os.OpenFile(filepath.Join(j.dir, fileName(name)), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
@@ -107,6 +105,7 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 		defer file.Close() // The command has checked each write.
 		out = file
 	}
+	var stopped error // why the command got the answer no
 	host := cli.Host{
 		Out: out,
 		Err: j,
@@ -124,8 +123,12 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 	if stopped != nil {
 		return stopped
 	}
-	if _, printed := errors.AsType[cli.Exit](err); err == nil || printed {
-		return cmp.Or(j.keepUploads(s.cfg.Dir), err)
+	if _, printed := errors.AsType[cli.Exit](err); err != nil && !printed {
+		return err
+	}
+	// A command that has printed a negative result has still run to its end, so its uploads are kept too.
+	if err := j.keepUploads(s.cfg.Dir); err != nil {
+		return err
 	}
 	return err
 }
@@ -242,7 +245,9 @@ func (j *job) busy() bool {
 // await returns once the job has stopped running, or has a version other than seen and a moment has passed.
 func (j *job) await(ctx context.Context, seen int) {
 	const moment = 400 * time.Millisecond // A short command needs no second request, and a long one not many.
-	for patience, patient := time.After(moment), true; ; {
+	patience := time.After(moment)
+	patient := true
+	for {
 		j.mu.Lock()
 		state := j.state
 		version := j.version

@@ -90,7 +90,9 @@ func (s *Server) serveState(w http.ResponseWriter, req *http.Request, j *job) {
 	defer cancel()
 	v := &jobView{Request: s.newRequest(req.WithContext(ctx))}
 	if result := j.describe(v); result != nil && j.form.Done != nil {
-		if err := errors.Join(j.form.Done(v.Request, result), v.err); err != nil {
+		err := j.form.Done(v.Request, result)
+		err = errors.Join(err, v.err) // Done may have added a form, which records its error in v.
+		if err != nil {
 			v.Sections = nil
 			v.Error = explain(err)
 		}
@@ -134,7 +136,8 @@ func (j *job) describe(v *jobView) (result *Result) {
 		}
 		return nil
 	case failed:
-		v.Field, v.Error = j.form.blame(j.err), clean(explain(j.err))
+		v.Field = j.form.blame(j.err)
+		v.Error = clean(explain(j.err))
 		if _, own := errors.AsType[*fieldError](j.err); own {
 			v.Error = v.T(v.Error)
 		}
@@ -162,7 +165,8 @@ func (j *job) describe(v *jobView) (result *Result) {
 // serveFile sends a file that the command has written, or a directory as a ZIP archive.
 func (s *Server) serveFile(w http.ResponseWriter, r *http.Request, j *job) {
 	name := r.PathValue("name")
-	info, path := j.outputs()[name], filepath.Join(j.dir, name)
+	info := j.outputs()[name]
+	path := filepath.Join(j.dir, name)
 	if info == nil || j.busy() {
 		http.NotFound(w, r)
 		return
@@ -170,18 +174,30 @@ func (s *Server) serveFile(w http.ResponseWriter, r *http.Request, j *job) {
 	var err error
 	if info.IsDir() {
 		attach(w, name+".zip")
-		archive := zip.NewWriter(w)
-		err = errors.Join(archive.AddFS(os.DirFS(path)), archive.Close())
+		err = writeZIP(w, path)
 	} else {
 		attach(w, name)
 		err = copyFile(w, path)
 	}
-	if err == nil && j.form.Secret {
-		err = os.RemoveAll(path)
-	}
 	if err != nil {
 		s.abort(name, err)
+		return
 	}
+	if j.form.Secret {
+		if err := os.RemoveAll(path); err != nil {
+			s.abort(name, err)
+		}
+	}
+}
+
+// writeZIP writes a directory as a ZIP archive. After an error, it leaves the archive without its index, so that
+// nobody takes a part for the whole.
+func writeZIP(w io.Writer, dir string) error {
+	archive := zip.NewWriter(w)
+	if err := archive.AddFS(os.DirFS(dir)); err != nil {
+		return err
+	}
+	return archive.Close()
 }
 
 // abort ends a download that has failed, so that the browser does not save a part of the file.

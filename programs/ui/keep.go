@@ -29,24 +29,35 @@ func (j *job) keepUploads(dir string) error {
 // link.
 func copyOnce(upload, dir, extension string) error {
 	want, err := digestOf(upload)
+	if err != nil {
+		return err
+	}
 	stem := filepath.Join(dir, strings.TrimSuffix(filepath.Base(upload), extension))
-	for n, path := 2, stem+extension; err == nil; n, path = n+1, fmt.Sprintf("%s-%d%s", stem, n, extension) {
+	for n := 1; ; n++ {
+		path := stem + extension
+		if n > 1 {
+			path = fmt.Sprintf("%s-%d%s", stem, n, extension)
+		}
 		if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 			continue
 		}
-		var got string
-		if got, err = digestOf(path); errors.Is(err, fs.ErrNotExist) {
+		got, err := digestOf(path)
+		if errors.Is(err, fs.ErrNotExist) {
 			return input.WriteThrough(path, func(w io.Writer) error { return copyFile(w, upload) })
 		}
+		if err != nil {
+			return err
+		}
 		if got == want {
-			break
+			return nil
 		}
 	}
-	return err
 }
 
 func digestOf(path string) (string, error) {
 	digest := sha256.New()
-	err := copyFile(digest, path)
-	return string(digest.Sum(nil)), err
+	if err := copyFile(digest, path); err != nil {
+		return "", err
+	}
+	return string(digest.Sum(nil)), nil
 }

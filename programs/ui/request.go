@@ -122,8 +122,11 @@ func (r *Request) Next(s *view.Section, cursor string) {
 func List[T any](r *Request, s *view.Section, path string, in admin.PagedRequest) ([]T, error) {
 	*in.Paging() = admin.PageRequest{After: r.Params.Get("after"), Limit: PageRows}
 	page, err := admin.Post[admin.Page[T]](r.Context(), r.Service, path, in)
+	if err != nil {
+		return nil, err
+	}
 	r.Next(s, page.Next)
-	return page.Items, err
+	return page.Items, nil
 }
 
 // Read runs a command that changes nothing. command has its words and flags. If into is a *string, it gets the
@@ -163,7 +166,8 @@ func (r *Request) ShowLine(s *view.Section, line string) {
 // Operation adds a section with everything that an operation says.
 func (r *Request) Operation(x *describe.Description) {
 	s := r.Add("", "")
-	s.Title, s.Code = r.Summary(x).Text, view.Lines(x.Text)
+	s.Title = r.Summary(x).Text
+	s.Code = view.Lines(x.Text)
 	for _, d := range x.Details {
 		r.Fact(s, d.Label, r.Detail(d.Label, d.Value))
 	}

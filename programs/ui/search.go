@@ -45,7 +45,8 @@ func KeepMatches(s *view.Section, text string) {
 
 // searchPage asks every area that the admin sees. An area that fails says so, because it may have had a match.
 func searchPage(r *Request) error {
-	r.Title, r.Lead = r.T("Search"), r.T("Type the start of a name, a number or an id.")
+	r.Title = r.T("Search")
+	r.Lead = r.T("Type the start of a name, a number or an id.")
 	if r.Searched() == "" {
 		return nil
 	}
@@ -59,14 +60,18 @@ func searchPage(r *Request) error {
 		}
 		for _, s := range r.Sections {
 			if len(s.Rows) >= admin.MaxMatches {
-				s.Rows, s.Note = s.Rows[:admin.MaxMatches], r.T("More may match. Type more to narrow the search.")
+				s.Rows = s.Rows[:admin.MaxMatches]
+				s.Note = r.T("More may match. Type more to narrow the search.")
 			}
 			if len(s.Rows) > 0 {
 				shown = append(shown, s)
 			}
 		}
 	}
-	r.Kind, r.Title, r.Lead, r.Sections = r.Title, r.Searched(), "", shown
+	r.Kind = r.Title
+	r.Title = r.Searched()
+	r.Lead = ""
+	r.Sections = shown
 	if len(shown) == 0 {
 		r.Lead = r.T("Nothing matches in what your roles allow. Type the start of a name, a number or an id.")
 	}

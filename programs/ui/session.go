@@ -78,7 +78,8 @@ func (s *Server) Invite() (link, file string, err error) {
 	s.session.mu.Lock()
 	defer s.session.mu.Unlock()
 	s.session.token = rand.Text()
-	link, file = s.origin()+"/start#"+s.session.token, filepath.Join(s.dir, launcherName)
+	link = s.origin() + "/start#" + s.session.token
+	file = filepath.Join(s.dir, launcherName)
 	const launcher = `<!doctype html><title>Quorate</title><meta http-equiv="refresh" content="0; url=%s">`
 	return link, file, os.WriteFile(file, fmt.Appendf(nil, launcher, link), 0o600)
 }

@@ -69,7 +69,8 @@ func overview(r *ui.Request, topics []topic) error {
 	if err != nil {
 		return err
 	}
-	r.Kind, r.Title = r.T("Channel %s", view.Clean(r.Ledger.Name())), r.T("Scenarios")
+	r.Kind = r.T("Channel %s", view.Clean(r.Ledger.Name()))
+	r.Title = r.T("Scenarios")
 	r.Lead = r.T("One node reports the figures on these pages. Follow a figure to see its log entries, which this computer verifies.")
 	for _, t := range topics {
 		s := r.Add(t.title, "")
@@ -96,7 +97,8 @@ func (t topic) ifDeployed(build page) page {
 		if t.in(contracts) {
 			return build(r)
 		}
-		r.Badge, r.Lead = r.Status("not deployed"), r.T(t.question)
+		r.Badge = r.Status("not deployed")
+		r.Lead = r.T(t.question)
 		s := r.Add("How to begin", "")
 		s.Note = r.T("This channel has no contract %s. The next steps are in docs/guides/app/scenarios/%[1]s.md.",
 			t.contract)

@@ -62,7 +62,9 @@ func dataset(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Kind, r.Title, r.Badge = r.T("Dataset"), view.Clean(p.Title), datasetState(r, p.Listing)
+	r.Kind = r.T("Dataset")
+	r.Title = view.Clean(p.Title)
+	r.Badge = datasetState(r, p.Listing)
 	r.Lead = view.Clean(r.T("%s has published it as %s, with the grade %s.", p.Owner, p.ID, p.Grade))
 	recipients := p.ByRecipient()
 	r.Figure("Rows", count(p.Rows, publicationLink(p.ID)))
@@ -99,7 +101,8 @@ func lineage(r *ui.Request, p circulation.Path) {
 		m := view.Moment{Tone: "plain", What: datasetLink(d).Noting(d.ID), When: view.Text(d.Owner + " · " + origin),
 			Entry: view.Text(r.T("Log entries")).To(publicationLink(d.ID))}
 		if d.ID == p.ID {
-			m.Tone, m.What = "accent", view.Text(d.Title).Noting(r.T("this dataset"))
+			m.Tone = "accent"
+			m.What = view.Text(d.Title).Noting(r.T("this dataset"))
 		}
 		s.Timeline = append(s.Timeline, m)
 	}

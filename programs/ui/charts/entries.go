@@ -54,8 +54,11 @@ func callsOf(r *ui.Request, contract, key string) (calls []wire.Event, _ error) 
 			return nil, err
 		}
 		e, err := r.Ledger.Event(r.Context(), write.Write.Call)
-		if err != nil || e.Call == nil {
-			return nil, cmp.Or(err, fmt.Errorf("entry %d is not a call", write.Write.Call))
+		if err != nil {
+			return nil, err
+		}
+		if e.Call == nil {
+			return nil, fmt.Errorf("entry %d is not a call", write.Write.Call)
 		}
 		calls = append(calls, e)
 		if len(calls) == maxWrites {

@@ -60,7 +60,8 @@ func roamingMonths(r *ui.Request) error {
 		side.Partner = pairs[0][1]
 	}
 	s := r.Table("", "", "Month", "Status", "Creditor", "Since")
-	s.Title, s.Empty = view.Clean(r.T("%s and %s", side.Party, side.Partner)), r.T("No month has a report yet.")
+	s.Title = view.Clean(r.T("%s and %s", side.Party, side.Partner))
+	s.Empty = r.T("No month has a report yet.")
 	if len(pairs) > 1 {
 		choice := view.Field{Name: "pair", Label: r.T("Operators"), Value: side.Party + "/" + side.Partner}
 		for _, p := range pairs {

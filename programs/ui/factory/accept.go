@@ -22,7 +22,8 @@ func acceptPage(r *ui.Request) error {
 	if len(acceptingKeys(r)) == 0 {
 		return lacking(r, "an admin key, or a service key that may accept")
 	}
-	r.Kind, r.Title = r.T("Devices"), r.T("Accept a transfer")
+	r.Kind = r.T("Devices")
+	r.Title = r.T("Accept a transfer")
 	r.Lead = r.T("Upload the offer file that the sender gave you. You see its devices before you sign.")
 	r.Form("", ui.Action{
 		Command: []string{"batch", "accept", "--show"},

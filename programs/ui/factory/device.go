@@ -85,7 +85,9 @@ func (d *device) describe(r *ui.Request, s *view.Section) {
 }
 
 func devicePage(r *ui.Request, d *device) error {
-	r.Kind, r.Title, r.Badge = r.T("Device"), view.Clean(d.serial), r.Status(string(d.status))
+	r.Kind = r.T("Device")
+	r.Title = view.Clean(d.serial)
+	r.Badge = r.Status(string(d.status))
 	if err := d.Fresh(r.Now, wire.MaxAge); err != nil {
 		r.Badge = r.Status("warning")
 		r.Problem = view.Clean(cli.Message(err))
@@ -131,7 +133,9 @@ func (d *device) moment(r *ui.Request, e wire.Event) view.Moment {
 		return view.Moment{Tone: tone, What: view.Text(text).Noting(note), When: view.Timestamp(when)}
 	}
 	name := func(id string) string { return cmp.Or(d.Names[id], id) }
-	switch step, p, change := e.Lifecycle, e.Publication, e.Change; {
+	step := e.Lifecycle
+	p := e.Publication
+	switch {
 	case step != nil && step.Step == "retire":
 		return moment("bad", step.Time, r.T("Retired"), "")
 	case step != nil && step.Step == "rekey":
@@ -146,7 +150,7 @@ func (d *device) moment(r *ui.Request, e wire.Event) view.Moment {
 	case len(e.BulkRevocations) > 0:
 		bulk := e.BulkRevocations[0]
 		return moment("bad", bulk.Time, r.T("Bulk revocation"), r.T(bulk.Scope)+", "+bulk.Reason)
-	case change == nil:
+	case e.Change == nil:
 		return view.Moment{}
 	}
 	subject := r.T(cmp.Or(map[string]string{"custody": "Activation", "key": "Key"}[e.Change.Scope], "Certificate"))
@@ -177,9 +181,13 @@ func transferDevicePage(r *ui.Request, d *device) error {
 	if len(keys) == 0 {
 		return lacking(r, "an admin key of "+d.holder())
 	}
-	r.Title, r.Lead = r.T("Transfer the device"), r.T(transferLead)
+	r.Title = r.T("Transfer the device")
+	r.Lead = r.T(transferLead)
 	d.describe(r, r.Add("", ""))
 	fields, err := transferFields(r, keys)
+	if err != nil {
+		return err
+	}
 	r.Form("", ui.Action{
 		Command:   []string{"device", "transfer"},
 		Arguments: []string{d.name()},
@@ -194,7 +202,7 @@ func transferDevicePage(r *ui.Request, d *device) error {
 		},
 		Then: d.back(r),
 	})
-	return err
+	return nil
 }
 
 func revokeDevicePage(r *ui.Request, d *device) error {

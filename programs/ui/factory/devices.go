@@ -38,6 +38,9 @@ func searchForm(r *ui.Request) (*view.Form, error) {
 		statuses = append(statuses, view.Option{Value: string(status), Label: r.T(string(status))})
 	}
 	form, err := partyForm(r, "/devices")
+	if err != nil {
+		return nil, err
+	}
 	form.Fields = slices.Concat([]view.Field{{Name: "serial", Label: r.T("Serial starts with"), Type: "search"}},
 		form.Fields, []view.Field{
 			{Name: "status", Label: r.T("Status"), Options: statuses},
@@ -47,7 +50,7 @@ func searchForm(r *ui.Request) (*view.Form, error) {
 	for i, f := range form.Fields {
 		form.Fields[i].Value = r.Params.Get(f.Name)
 	}
-	return form, err
+	return form, nil
 }
 
 func devicesPage(r *ui.Request) error {
@@ -72,7 +75,8 @@ func devicesPage(r *ui.Request) error {
 		r.Button("Accept a transfer", "/devices/accept", "")
 	}
 	s := deviceTable(r, "", list.Devices)
-	s.Note, s.Empty = lag(r, &list), r.T("No device matches.")
+	s.Note = lag(r, &list)
+	s.Empty = r.T("No device matches.")
 	if list.Next != 0 {
 		s.Empty = r.T("No device has matched so far. The search continues on the next page.")
 	} else if list.Total == 0 && q.link("") == "" && len(keysWithRight(r.Access, ledger.RightPublish)) > 0 {
@@ -102,7 +106,8 @@ func lotLink(id string) view.Cell {
 
 func exportPage(r *ui.Request) error {
 	q := searchOf(r)
-	r.Kind, r.Title = r.T("Devices"), r.T("Export the list")
+	r.Kind = r.T("Devices")
+	r.Title = r.T("Export the list")
 	r.Lead = r.T("You get a CSV file with all devices that match your search, as the node reports them.")
 	r.Form("", ui.Action{
 		Command:   listCommand(q.filters...),

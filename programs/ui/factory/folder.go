@@ -99,12 +99,13 @@ func freeStem(r *ui.Request) (stem, error) {
 	if err != nil {
 		return "", err
 	}
+	exists := func(path string) bool {
+		_, err := os.Lstat(path)
+		return err == nil
+	}
 	for n := 1; ; n++ {
 		s := stem(filepath.Join(dir, fmt.Sprint("batch-", n)))
-		if !slices.ContainsFunc(s.paths(), func(path string) bool {
-			_, err := os.Lstat(path)
-			return err == nil
-		}) {
+		if !slices.ContainsFunc(s.paths(), exists) {
 			return s, nil
 		}
 	}

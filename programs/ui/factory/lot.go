@@ -74,9 +74,12 @@ func readLot(r *ui.Request, id ledger.BatchID, files []batchFile) (*lot, error) 
 		return nil, reason.New(reason.NotFound, "neither the ledger nor %s has the batch %s", folder(r), id)
 	}
 	_, err = get.Into(record.KindOrg, known.Owner[:], &owner)
+	if err != nil {
+		return l, err
+	}
 	l.Vendor = owner.Name
 	l.revoked = len(known.BulkRevocations) > 0
-	return l, err
+	return l, nil
 }
 
 func (l *lot) listCommand() []string { return append(listCommand("batch", l.Batch), "--by-batch") }
@@ -169,14 +172,17 @@ func (l *lot) pin(r *ui.Request, command ...string) (a ui.Action, _ error) {
 		}
 		l.items = f.Len()
 		a.Command = append(command, "--digest", fmt.Sprintf("%x", f.Digest()))
-		a.Arguments, a.Files = []string{file.Name()}, l.files.paths()
+		a.Arguments = []string{file.Name()}
+		a.Files = l.files.paths()
 		return nil
 	})
 	return a, err
 }
 
 func lotPage(r *ui.Request, l *lot) error {
-	r.Kind, r.Title, r.Badge = r.T("Batch"), l.name().Text, l.status(r)
+	r.Kind = r.T("Batch")
+	r.Title = l.name().Text
+	r.Badge = l.status(r)
 	r.Lead = l.caveat
 	r.Refresh = true
 	lotButtons(r, l)
@@ -299,13 +305,16 @@ func refusedPage(r *ui.Request, l *lot) error {
 	s.Empty = r.T("No device was refused.")
 	return l.files.read(reportSuffix, func(report *os.File) error {
 		refusals, next, err := commands.ReadRefusals(report, int64(offset), ui.PageRows)
+		if err != nil {
+			return err
+		}
 		for _, x := range refusals {
 			s.Row(view.Mono(x.Serial), view.Mono(x.Reason), view.Text(x.Message))
 		}
 		if next != 0 {
 			r.Next(s, fmt.Sprint(next))
 		}
-		return err
+		return nil
 	})
 }
 

@@ -45,7 +45,7 @@ func (l *lot) submission(r *ui.Request, flags ...string) (ui.Action, error) {
 	signer.Value = keys[0].Path
 	if keys[0].Countersigned(&keys[0].Organisation.Org) {
 		signer = signersField(append(keys[:1], of(adminKeys(r.Access), l.Vendor)...))
-		signer.Value = signer.Value + "\n" + keys[0].Path
+		signer.Value += "\n" + keys[0].Path
 		signer.Help = "The line key is revoked, so the admins sign too."
 	}
 	l.describe(r)
@@ -110,7 +110,8 @@ func receiptsPage(r *ui.Request, l *lot) error {
 	if !l.files.has(receiptsSuffix) {
 		return ledger.ErrNotFound
 	}
-	r.Title, r.Lead = r.T("Receipts"), r.T("A receipt proves without a network that a certificate was published.")
+	r.Title = r.T("Receipts")
+	r.Lead = r.T("A receipt proves without a network that a certificate was published.")
 	r.Buttons = []view.Cell{l.receiptsLink(r), l.back(r)}
 	l.warnOfGaps(r)
 	r.Form("Files to ship with devices", ui.Action{
@@ -139,6 +140,9 @@ func partFields() []ui.Field {
 // transferFields returns the fields of an offer that the admins with some keys make to another organisation.
 func transferFields(r *ui.Request, keys []ui.Key) ([]ui.Field, error) {
 	all, err := organisations(r)
+	if err != nil {
+		return nil, err
+	}
 	recipients := all.options(r, "", func(o *ledger.Organisation) bool {
 		return mayHold(o) && o.Name != keys[0].Organisation.Name
 	})
@@ -154,7 +158,7 @@ func transferFields(r *ui.Request, keys []ui.Key) ([]ui.Field, error) {
 		{Name: "evidence", Kind: ui.Upload, Label: "Delivery note", Advanced: true,
 			Help: "Only its SHA-256 goes onto the log."},
 		{Name: "offer", Kind: ui.Output, File: transferOffer},
-	}, err
+	}, nil
 }
 
 const transferLead = "You get an offer file for the recipient. The devices change hands when the recipient accepts it."
@@ -168,18 +172,23 @@ func transferLotPage(r *ui.Request, l *lot) error {
 	if err != nil {
 		return err
 	}
-	r.Title, r.Lead = r.T("Transfer the batch"), r.T(transferLead)
+	r.Title = r.T("Transfer the batch")
+	r.Lead = r.T(transferLead)
 	l.describe(r)
 	fields, err := transferFields(r, chooseOwner(r, keys))
+	if err != nil {
+		return err
+	}
 	a.Fields = slices.Concat(fields, partFields(), []ui.Field{reportField()})
-	a.Submit, a.Then = "Write the offer", []view.Cell{l.back(r)}
+	a.Submit = "Write the offer"
+	a.Then = []view.Cell{l.back(r)}
 	a.Done = func(r *ui.Request, result *ui.Result) error {
 		showNextStep(r, result, transferOffer, passToRecipient)
 		_, _, err := showSummary(r, result)
 		return err
 	}
 	r.Form("", a)
-	return err
+	return nil
 }
 
 // reasonField offers reasons for a revocation (RFC 5280 section 5.3.1). The first is chosen at first.
@@ -215,7 +224,10 @@ func revokeLotPage(r *ui.Request, l *lot) error {
 	}
 	l.describe(r)
 	a.Fields = slices.Concat([]ui.Field{why}, approvalFields(keys, revocationOffer), a.Fields)
-	a.Submit, a.Danger, a.Done, a.Then = "Revoke", true, lotRevoked, []view.Cell{l.back(r)}
+	a.Submit = "Revoke"
+	a.Danger = true
+	a.Done = lotRevoked
+	a.Then = []view.Cell{l.back(r)}
 	r.Form("", a)
 	return nil
 }

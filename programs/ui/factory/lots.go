@@ -15,7 +15,8 @@ import (
 const maxTaskFiles = 10
 
 func lotsPage(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Batches"), r.T("A batch is one file with the certificates of a production run.")
+	r.Title = r.T("Batches")
+	r.Lead = r.T("A batch is one file with the certificates of a production run.")
 	if len(keysWithRight(r.Access, ledger.RightPublish)) > 0 {
 		r.Button("New batch", "/batches/new", ui.Primary)
 	}
@@ -40,7 +41,9 @@ func lotsPage(r *ui.Request) error {
 		}
 	}
 	s := lotTable(r, "On the ledger", list.Batches, files)
-	s.Form, s.Note, s.Empty = form, lag(r, &list), r.T("No batch has been published yet.")
+	s.Form = form
+	s.Note = lag(r, &list)
+	s.Empty = r.T("No batch has been published yet.")
 	nextPage(r, s, &list)
 	r.ShowCommand(s, command)
 	return nil
@@ -74,12 +77,15 @@ func nextPage(r *ui.Request, s *view.Section, list *console.Inventory) {
 // partyForm returns a search by vendor and holder.
 func partyForm(r *ui.Request, action string) (*view.Form, error) {
 	all, err := organisations(r)
+	if err != nil {
+		return nil, err
+	}
 	vendors := all.options(r, "All", mayPublish)
 	holders := all.options(r, "All", mayHold)
 	return &view.Form{Action: action, Submit: r.T("Search"), Fields: []view.Field{
 		{Name: "vendor", Label: r.T("Vendor"), Value: r.Params.Get("vendor"), Options: vendors},
 		{Name: "holder", Label: r.T("Holder"), Value: r.Params.Get("holder"), Options: holders},
-	}}, err
+	}}, nil
 }
 
 // listUnpublished lists those of the newest batch files of which nothing is published. It need not ask about the lots
@@ -102,7 +108,8 @@ func listUnpublished(r *ui.Request, files []batchFile, published []console.Inven
 	}
 	if len(rows) > 0 {
 		s := r.Table("Only on this computer", "", "Batch", "Status", "Vendor", "Certificates", "File written")
-		s.Rows, s.Note = rows, r.T("These batch files are in %s.", view.Clean(folder(r)))
+		s.Rows = rows
+		s.Note = r.T("These batch files are in %s.", view.Clean(folder(r)))
 	}
 	return nil
 }

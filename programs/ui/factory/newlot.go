@@ -15,7 +15,8 @@ import (
 
 // newLotForm adds the form of one of the ways to get a batch file, with tabs that lead to the others.
 func newLotForm(r *ui.Request, path, note string, a ui.Action) {
-	r.Kind, r.Title = r.T("Batches"), r.T("New batch")
+	r.Kind = r.T("Batches")
+	r.Title = r.T("New batch")
 	r.Lead = r.T("First make the batch file. You publish it in the next step.")
 	a.Done = batchWritten
 	s := r.Form("Certificates", a)
@@ -106,13 +107,21 @@ func nameFields(r *ui.Request, line *ui.Key) (serials, domain ui.Field, _ error)
 			domain.Value = "units." + n.Value
 		}
 	}
-	var devices console.Inventory
 	files, err := batchFiles(r)
-	if len(files) == 0 && r.Read(&devices, listCommand("vendor", line.Organisation.Name, "limit", "1")) == nil &&
-		devices.Total == 0 {
+	if err != nil {
+		return serials, domain, err
+	}
+	if len(files) > 0 {
+		return serials, domain, nil
+	}
+	var devices console.Inventory
+	if err := r.Read(&devices, listCommand("vendor", line.Organisation.Name, "limit", "1")); err != nil {
+		return serials, domain, nil // A node without an index cannot say whether the serials are free.
+	}
+	if devices.Total == 0 {
 		serials.Value = serials.Example
 	}
-	return serials, domain, err
+	return serials, domain, nil
 }
 
 func importPage(r *ui.Request) error {
@@ -159,8 +168,11 @@ func uploadPage(r *ui.Request) error {
 // batchWritten shows the result of a command that has put a batch file into the folder.
 func batchWritten(r *ui.Request, result *ui.Result) error {
 	summary, s, err := showSummary(r, result)
-	if err != nil || summary.Batch == "" {
+	if err != nil {
 		return err
+	}
+	if summary.Batch == "" {
+		return nil
 	}
 	id, err := ledger.ParseBatchID(summary.Batch)
 	if err != nil {

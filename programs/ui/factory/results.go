@@ -110,9 +110,9 @@ const (
 
 // showNextStep says what to do with an offer file, if the command has written it. It reports whether it has.
 func showNextStep(r *ui.Request, result *ui.Result, offerFile, next string) bool {
-	_, err := os.Stat(filepath.Join(result.Dir, offerFile))
-	if err == nil {
-		r.Add("Next step", "").Note = r.T(next)
+	if _, err := os.Stat(filepath.Join(result.Dir, offerFile)); err != nil {
+		return false
 	}
-	return err == nil
+	r.Add("Next step", "").Note = r.T(next)
+	return true
 }

@@ -35,21 +35,29 @@ func searchDevices(r *ui.Request, text string) error {
 		err := r.Read(&list, listCommand(append(q.filters, "limit", fmt.Sprint(admin.MaxMatches))...), q.serial...)
 		return list.Devices, err
 	})
+	if err != nil {
+		return err
+	}
 	deviceTable(r, "Devices", found).Note = lag(r, &list)
-	return err
+	return nil
 }
 
 // searchLots finds the batches by anything that their list shows, and by their id, which the list of devices shows.
 func searchLots(r *ui.Request, text string) error {
 	files, _ := batchFiles(r) // The ids need no folder, and the pages for batches say what is wrong with it.
 	var found []console.InventoryBatch
-	for list, first := new(console.Inventory), true; first || list.Next != 0; first = false {
-		command := listCommand("limit", fmt.Sprint(console.MaxInventoryPage), "before-index", fmt.Sprint(list.Next))
-		list = new(console.Inventory)
-		if err := r.Read(list, append(command, "--by-batch")); err != nil {
+	var before uint64
+	for {
+		command := listCommand("limit", fmt.Sprint(console.MaxInventoryPage), "before-index", fmt.Sprint(before))
+		var list console.Inventory
+		if err := r.Read(&list, append(command, "--by-batch")); err != nil {
 			return err
 		}
 		found = append(found, list.Batches...)
+		if list.Next == 0 {
+			break
+		}
+		before = list.Next
 	}
 	ui.KeepMatches(lotTable(r, "Batches", found, files), text)
 	return nil

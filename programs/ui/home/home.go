@@ -59,7 +59,7 @@ func overview(r *ui.Request) error {
 	reading.Go(func() { nodes = readLedger(ctx, r.Access, r.Now) })
 	reading.Wait()
 
-	p := &page{r, "good", cmp.Or(service.err, nodes.err) == nil}
+	p := &page{r, "good", service.err == nil && nodes.err == nil}
 	p.tasks()
 	p.health(service, nodes)
 	p.identity()
@@ -186,8 +186,11 @@ func (p *page) identity() {
 func (p *page) expiries(service serviceState, nodes ledgerState) {
 	s := p.Table("Expires soon", "half", "What", "Expires")
 	p.ifEmpty(s, "Nothing expires in the next %d days, except what renews itself.", int(operator.Soon/day))
-	if err := cmp.Or(service.unrenewedErr, nodes.expiriesErr); err != nil {
-		s.Note, s.Empty = view.Clean(cli.Message(err)), p.T("This is not known at the moment.")
+	if service.unrenewedErr != nil {
+		p.markUnknown(s, service.unrenewedErr)
+		p.status("warning")
+	} else if nodes.expiriesErr != nil {
+		p.markUnknown(s, nodes.expiriesErr)
 		p.status("warning")
 	}
 	if service.unrenewed.Count > 0 {
@@ -211,6 +214,12 @@ func (p *page) expiries(service serviceState, nodes ledgerState) {
 		}
 		s.Row(p.kind(e.Kind).Noting(e.Name), when)
 	}
+}
+
+// markUnknown says in a table that some of its rows could not be read, and why.
+func (p *page) markUnknown(s *view.Section, err error) {
+	s.Note = view.Clean(cli.Message(err))
+	s.Empty = p.T("This is not known at the moment.")
 }
 
 // certificates adds one row for all issued certificates that nobody has renewed, with the first expiry.
@@ -238,7 +247,7 @@ func (p *page) devices(s *view.Section, holder string) {
 		err := p.Read(&list,
 			[]string{"device", "list", "--holder", holder, "--status", "good", "--expires-before", before})
 		if err != nil {
-			s.Note, s.Empty = view.Clean(cli.Message(err)), p.T("This is not known at the moment.")
+			p.markUnknown(s, err)
 			return
 		}
 		if list.Total == 0 {
@@ -260,7 +269,8 @@ func (p *page) quotas(all []daemon.QuotaUse) {
 	slices.SortStableFunc(all, func(a, b daemon.QuotaUse) int { return cmp.Compare(b.Ratio, a.Ratio) })
 	seen := map[[2]string]bool{}
 	for _, q := range all {
-		id, used := [2]string{q.Kind, q.Name}, view.Number(int(100*q.Ratio))
+		id := [2]string{q.Kind, q.Name}
+		used := view.Number(int(100 * q.Ratio))
 		used.Text += " %"
 		switch always := q.Kind == "organisation_daily" || q.Kind == "organisation_total"; {
 		case seen[id]:

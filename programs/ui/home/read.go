@@ -31,9 +31,10 @@ func readService(ctx context.Context, a *ui.Access) (s serviceState) {
 		return s
 	}
 	s.Status, s.err = admin.Post[daemon.Status](ctx, a.Service, operator.StatusPath, nil)
-	if s.err == nil {
-		s.unrenewed, s.unrenewedErr = admin.Post[operator.Unrenewed](ctx, a.Service, operator.UnrenewedPath, nil)
+	if s.err != nil {
+		return s
 	}
+	s.unrenewed, s.unrenewedErr = admin.Post[operator.Unrenewed](ctx, a.Service, operator.UnrenewedPath, nil)
 	return s
 }
 
@@ -84,10 +85,11 @@ func readLedger(ctx context.Context, a *ui.Access, now time.Time) (s ledgerState
 }
 
 // addExpiries adds the keys and the last CA of some organisations. Most of those keys are on other machines.
+// If it cannot read one of the two lists, it still adds the other, so that the page warns of all that it can.
 func (s *ledgerState) addExpiries(
 	ctx context.Context, registry client.Registry, names map[ledger.OrgID]string, now time.Time,
 ) error {
-	keys, err1 := registry.LineKeys(ctx)
+	keys, keysErr := registry.LineKeys(ctx)
 	for _, k := range keys {
 		if names[k.Owner] != "" && k.Line.Expires != 0 && k.Line.InForce(ledger.MillisOf(now)) {
 			name := fmt.Sprintf("%s · %x", names[k.Owner], k.ID[:6])
@@ -95,7 +97,7 @@ func (s *ledgerState) addExpiries(
 				daemon.Expiry{Kind: "registered_key", Name: name, At: k.Line.Expires.Time()})
 		}
 	}
-	cas, err2 := registry.Authorities(ctx)
+	cas, casErr := registry.Authorities(ctx)
 	last := map[string]int64{} // A CA that has a successor needs no attention.
 	for _, ca := range cas {
 		if name := names[ca.Owner]; name != "" && !ca.Retired() && ca.NotAfter > now.Unix() {
@@ -105,7 +107,7 @@ func (s *ledgerState) addExpiries(
 	for name, end := range last {
 		s.expiries = append(s.expiries, daemon.Expiry{Kind: "registered_ca", Name: name, At: time.Unix(end, 0)})
 	}
-	return errors.Join(err1, err2)
+	return errors.Join(keysErr, casErr)
 }
 
 func (s *ledgerState) addQuotas(quotas []daemon.Quota, err error) {

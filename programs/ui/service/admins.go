@@ -37,10 +37,14 @@ func admins() ui.Area {
 }
 
 func listAdmins(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Admins"), r.T("Each admin has a secret admin file. Their roles decide which pages they see.")
+	r.Title = r.T("Admins")
+	r.Lead = r.T("Each admin has a secret admin file. Their roles decide which pages they see.")
 	r.Button("Add an admin", newAdminPath, ui.Primary)
 	s := r.Table("", "", "Name", "Roles", "Expires")
 	found, err := ui.List[admin.Admin](r, s, accounts.Path+"list", new(admin.PageRequest))
+	if err != nil {
+		return err
+	}
 	for _, a := range found {
 		name := view.Text(a.Name).To(itemPath(adminsPath, a.Name))
 		if a.Name == r.Admin.Name {
@@ -49,7 +53,7 @@ func listAdmins(r *ui.Request) error {
 		s.Row(name, view.Mono(strings.Join(roleNames(a), " ")), tokenExpiry(r, a))
 	}
 	r.ShowCommand(s, words("serve admin list"))
-	return err
+	return nil
 }
 
 func roleNames(a admin.Admin) (names []string) {
@@ -68,12 +72,13 @@ func tokenExpiry(r *ui.Request, a admin.Admin) view.Cell {
 
 func readAdmin(r *ui.Request, name string) (admin.Admin, error) {
 	found, err := all[admin.Admin](r, accounts.Path+"list")
+	if err != nil {
+		return admin.Admin{}, err
+	}
 	if i := slices.IndexFunc(found, func(a admin.Admin) bool { return a.Name == name }); i >= 0 {
 		return found[i], nil
-	} else if err == nil {
-		err = reason.New(reason.UnknownAdmin, "%.70q", name)
 	}
-	return admin.Admin{}, err
+	return admin.Admin{}, reason.New(reason.UnknownAdmin, "%.70q", name)
 }
 
 func showAdmin(r *ui.Request, a admin.Admin) error {
@@ -183,7 +188,8 @@ func rotateAdmin(r *ui.Request, a admin.Admin) error {
 
 func removeAdmin(r *ui.Request, a admin.Admin) error {
 	heading(r, a.Name, "Remove the admin", "Their admin file stops working at once.")
-	if s := adminFacts(r, a); a.Name == r.Admin.Name {
+	s := adminFacts(r, a)
+	if a.Name == r.Admin.Name {
 		s.Note = r.T("This is you. You will lose your access to the service.")
 	}
 	r.Form("", ui.Action{Command: words("serve admin remove"), Arguments: []string{a.Name}, Submit: "Remove",

@@ -38,23 +38,30 @@ func registeredApps() ui.Area {
 }
 
 func listApps(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Apps"), r.T("People sign in to these apps with OpenID Connect.")
+	r.Title = r.T("Apps")
+	r.Lead = r.T("People sign in to these apps with OpenID Connect.")
 	r.Button("Register an app", newAppPath, ui.Primary)
 	s := appTable(r, "")
 	s.Empty = r.T("Register your first app, so that people can sign in to it.")
 	found, err := ui.List[*oidc.Client](r, s, signin.AppsPath+"/list", new(admin.PageRequest))
+	if err != nil {
+		return err
+	}
 	appRows(r, s, found)
 	r.ShowCommand(s, words("app list"))
-	return err
+	return nil
 }
 
 // searchApps reads all apps, because an operator has few.
 func searchApps(r *ui.Request, text string) error {
 	found, err := all[*oidc.Client](r, signin.AppsPath+"/list")
+	if err != nil {
+		return err
+	}
 	s := appTable(r, "Apps")
 	appRows(r, s, found)
 	ui.KeepMatches(s, text)
-	return err
+	return nil
 }
 
 func appTable(r *ui.Request, title string) *view.Section {
@@ -84,7 +91,9 @@ func readApp(r *ui.Request, id string) (*oidc.Client, error) {
 
 func showApp(r *ui.Request, app *oidc.Client) error {
 	path := itemPath(appsPath, app.ID)
-	r.Kind, r.Title, r.Badge = r.T("App"), view.Clean(app.Name), appStatus(r, app)
+	r.Kind = r.T("App")
+	r.Title = view.Clean(app.Name)
+	r.Badge = appStatus(r, app)
 	r.Button("Change", path+"/change", "")
 	if app.Kind == apps.Server {
 		r.Button("Replace the secret", path+"/rotate", "")

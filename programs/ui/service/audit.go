@@ -27,7 +27,8 @@ func audit() ui.Area {
 }
 
 func listAudit(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Audit trail"), r.T("The service records who did what. Times are UTC.")
+	r.Title = r.T("Audit trail")
+	r.Lead = r.T("The service records who did what. Times are UTC.")
 	r.Button("Verify", auditPath+"/verify", ui.Primary)
 	r.Button("Export", auditPath+"/export", "")
 	s := auditTable(r, "Newest first")
@@ -41,9 +42,12 @@ func listAudit(r *ui.Request) error {
 	for _, name := range words("actor action target failed all") { // A period narrows what the list shows already.
 		s.Form.Hidden = append(s.Form.Hidden, view.Field{Name: name, Value: f.values[name]})
 	}
-	since, err1 := f.date("since")
-	until, err2 := f.date("until")
-	if err := cmp.Or(err1, err2); err != nil {
+	since, err := f.date("since")
+	if err != nil {
+		return err
+	}
+	until, err := f.date("until")
+	if err != nil {
 		return err
 	}
 	found, err := ui.List[audittrail.Record](r, s, operator.AuditListPath, &operator.AuditSearch{
@@ -51,10 +55,13 @@ func listAudit(r *ui.Request) error {
 			Failed: f.values["failed"] != "", All: f.values["all"] != "", Since: since, Until: until,
 			NewestFirst: true},
 	})
+	if err != nil {
+		return err
+	}
 	auditRows(r, s, found)
 	s.Empty = r.T("Nothing matches.")
 	r.ShowCommand(s, words("serve audit list", f.flags...))
-	return err
+	return nil
 }
 
 func auditTable(r *ui.Request, title string) *view.Section {

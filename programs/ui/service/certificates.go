@@ -39,7 +39,8 @@ func certificates() ui.Area {
 }
 
 func listCertificates(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Certificates"), r.T("A system gets its certificate by itself, with a credential.")
+	r.Title = r.T("Certificates")
+	r.Lead = r.T("A system gets its certificate by itself, with a credential.")
 	r.Button("Add a credential", newCredentialPath, ui.Primary)
 	r.Button("Sign a request", signRequestPath, "")
 	s := certificateTable(r, "By expiry")
@@ -51,10 +52,13 @@ func listCertificates(r *ui.Request) error {
 		CertificateFilter: enroll.CertificateFilter{Device: f.values["device"], Credential: f.values["credential"],
 			Status: f.values["status"], Unrenewed: f.values["unrenewed"] != ""},
 	})
+	if err != nil {
+		return err
+	}
 	certificateRows(r, s, found)
 	f.empty(r, s, "The service has issued no certificate yet. Add a credential to get the first one.")
 	r.ShowCommand(s, words("authority certificate list", f.flags...))
-	return err
+	return nil
 }
 
 func certificateTable(r *ui.Request, title string) *view.Section {
@@ -103,7 +107,9 @@ func readCertificate(r *ui.Request, serial string) (enroll.Record, error) {
 }
 
 func showCertificate(r *ui.Request, c enroll.Record) error {
-	r.Kind, r.Title, r.Badge = r.T("Certificate"), abridged(r, c.Names, c.Serial).Text, status(r, c.Status)
+	r.Kind = r.T("Certificate")
+	r.Title = abridged(r, c.Names, c.Serial).Text
+	r.Badge = status(r, c.Status)
 	r.Button("Download", certificateLink(c, "/download"), ui.Download)
 	if c.Status == "valid" {
 		r.Button("Revoke", certificateLink(c, "/revoke"), ui.Danger)
@@ -204,6 +210,9 @@ func signRequest(r *ui.Request) error {
 	heading(r, r.T("Certificates"), "Sign a request",
 		"This is for a switch or a printer that cannot enrol. The certificate gets only the request's key and names.")
 	template, err := templateField(r, "")
+	if err != nil {
+		return err
+	}
 	r.Form("", ui.Action{
 		Command: words("authority certificate sign"),
 		Fields: []ui.Field{
@@ -215,5 +224,5 @@ func signRequest(r *ui.Request) error {
 		Done:   result(func(r *ui.Request, c enroll.Record) { certificateFacts(r, "", c) }),
 		Then:   back(r, certificatesPath),
 	})
-	return err
+	return nil
 }

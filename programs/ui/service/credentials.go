@@ -41,7 +41,8 @@ func credentials() ui.Area {
 }
 
 func listCredentials(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Credentials"), r.T("A credential says which names a server or a gateway may get.")
+	r.Title = r.T("Credentials")
+	r.Lead = r.T("A credential says which names a server or a gateway may get.")
 	r.Button("Add a credential", newCredentialPath, ui.Primary)
 	r.Button("Turn on challenges alone", newOpenCredentialPath, "")
 	s := r.Table("List", "", "Names", "Status", "Uses", "Expires", "Label")
@@ -54,13 +55,16 @@ func listCredentials(r *ui.Request) error {
 	found, err := ui.List[*enroll.Credential](r, s, "/admin/enrolment/credentials/list", &operator.CredentialQuery{
 		CredentialFilter: enroll.CredentialFilter{Name: f.values["name"], Status: f.values["status"]},
 	})
+	if err != nil {
+		return err
+	}
 	for _, c := range found {
 		s.Row(credentialName(r, c).To(itemPath(credentialsPath, c.ID)), credentialStatus(r, c), uses(r, c),
 			credentialExpiry(r, c), view.Text(c.Label))
 	}
 	f.empty(r, s, "Add a credential to get your first certificate.")
 	r.ShowCommand(s, words("authority credential list", f.flags...))
-	return err
+	return nil
 }
 
 func ruleNames(c *enroll.Credential, actions ...enroll.Action) (names []string) {
@@ -111,7 +115,9 @@ func readCredential(r *ui.Request, id string) (*enroll.Credential, error) {
 
 func showCredential(r *ui.Request, c *enroll.Credential) error {
 	path := itemPath(credentialsPath, c.ID)
-	r.Kind, r.Title, r.Badge = r.T("Credential"), credentialName(r, c).Text, credentialStatus(r, c)
+	r.Kind = r.T("Credential")
+	r.Title = credentialName(r, c).Text
+	r.Badge = credentialStatus(r, c)
 	r.Button("Its certificates", ui.Link(certificatesPath, "credential", c.ID), "")
 	if c.Status == enroll.CredentialRevoked {
 		r.Button("Revoke its certificates", path+"/revoke", ui.Danger)
@@ -187,17 +193,23 @@ func credentialResult(r *ui.Request, c *enroll.Credential) {
 // templateField returns the field that chooses a template.
 func templateField(r *ui.Request, current string) (ui.Field, error) {
 	stored, err := all[catalog.Template](r, "/admin/templates/list")
+	if err != nil {
+		return ui.Field{}, err
+	}
 	templates := options(r, "", "Default")
 	for _, t := range stored {
 		templates = append(templates, view.Option{Value: t.Name, Label: view.Clean(t.Name)})
 	}
 	return ui.Field{Name: "template", Kind: ui.Choice, Label: "Template", Options: templates, Value: current,
-		Advanced: true, Reasons: []reason.Code{reason.TemplateNotFound}}, err
+		Advanced: true, Reasons: []reason.Code{reason.TemplateNotFound}}, nil
 }
 
 // settingsFields returns the fields for the settings of a credential. A new one has no id.
 func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
 	template, err := templateField(r, c.Template)
+	if err != nil {
+		return nil, err
+	}
 	var challenges []view.Option
 	for _, kind := range enroll.ChallengeTypes() {
 		challenges = append(challenges, view.Option{Value: kind, Label: kind})
@@ -227,14 +239,14 @@ func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
 			Value: ticked(c.Wildcards), Advanced: true},
 	}
 	if c.Open {
-		return fields[1:], err
+		return fields[1:], nil
 	}
 	return append(fields,
 		ui.Field{Name: "nf-instance-id", Label: "NF instance ID", Help: "Only for a 5G network function.",
 			Value: c.NFInstanceID, Advanced: true},
 		ui.Field{Name: "nf-type", Kind: ui.Lines, Label: "NF types", Example: "AMF", Value: lines(c.NFTypes),
 			Advanced: true},
-	), err
+	), nil
 }
 
 func expiryField(r *ui.Request, c *enroll.Credential) ui.Field {
@@ -257,9 +269,12 @@ func addCredential(r *ui.Request) error {
 	heading(r, r.T("Credentials"), "Add a credential",
 		"Name what a system may get. You then receive a secret, and the command to run on that system.")
 	fields, err := settingsFields(r, &enroll.Credential{CredentialSettings: enroll.CredentialSettings{Uses: 1}})
+	if err != nil {
+		return err
+	}
 	r.Form("", ui.Action{Command: words("authority credential add"), Fields: fields, Submit: "Add", Secret: true,
 		Done: result(credentialResult)})
-	return err
+	return nil
 }
 
 func addOpenCredential(r *ui.Request) error {
@@ -268,6 +283,9 @@ func addOpenCredential(r *ui.Request) error {
 	fields, err := settingsFields(r, &enroll.Credential{
 		CredentialSettings: enroll.CredentialSettings{Open: true, Uses: enroll.Unlimited},
 	})
+	if err != nil {
+		return err
+	}
 	r.Form("", ui.Action{
 		Command: words("authority credential add --open"),
 		Fields: append(fields, ui.Field{Name: "directory", Label: "Name of the ACME directory",
@@ -276,16 +294,19 @@ func addOpenCredential(r *ui.Request) error {
 		Effect: r.T("Anybody who passes a challenge for one of these names gets a certificate for it."),
 		Done:   result(credentialResult),
 	})
-	return err
+	return nil
 }
 
 func changeCredential(r *ui.Request, c *enroll.Credential) error {
 	heading(r, credentialName(r, c).Text, "Change the credential",
 		"The change also applies to renewals. Certificates that exist stay valid.")
 	fields, err := settingsFields(r, c)
+	if err != nil {
+		return err
+	}
 	r.Form("", ui.Action{Command: words("authority credential update"), Arguments: []string{c.ID}, Fields: fields,
 		Edits: true, Submit: "Save", Done: result(credentialResult)})
-	return err
+	return nil
 }
 
 func switchLabel(c *enroll.Credential) string {

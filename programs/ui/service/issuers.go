@@ -43,6 +43,9 @@ func listIssuers(r *ui.Request) error {
 	r.ShowCommand(s, words("authority issuer list"))
 
 	roots, err := all[issuers.RootInfo](r, "/admin/roots/list")
+	if err != nil {
+		return err
+	}
 	for _, root := range roots {
 		s := r.Add("Root", "")
 		state := "active"
@@ -59,12 +62,15 @@ func listIssuers(r *ui.Request) error {
 		certificateContents(r, s, root.PEM)
 		r.ShowCommand(s, words("authority root list"))
 	}
-	return err
+	return nil
 }
 
 // downloadRoots answers with the roots that are not retired. There are two while one replaces the other.
 func downloadRoots(r *ui.Request) error {
 	roots, err := all[issuers.RootInfo](r, "/admin/roots/list")
+	if err != nil {
+		return err
+	}
 	var file []byte
 	for _, root := range roots {
 		if !root.Retired {
@@ -72,5 +78,5 @@ func downloadRoots(r *ui.Request) error {
 		}
 	}
 	r.Download("root.pem", file)
-	return err
+	return nil
 }

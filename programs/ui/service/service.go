@@ -39,8 +39,11 @@ func needs(role admin.Role) func(*ui.Access) bool {
 func firstStep(kind, label, path string) func(*ui.Request) ([]ui.Task, error) {
 	return func(r *ui.Request) ([]ui.Task, error) {
 		steps, err := admin.Post[operator.FirstSteps](r.Context(), r.Service, operator.FirstStepsPath, nil)
-		if !slices.Contains(steps.Missing, kind) {
+		if err != nil {
 			return nil, err
+		}
+		if !slices.Contains(steps.Missing, kind) {
+			return nil, nil
 		}
 		return []ui.Task{{Link: link(r, label, path), First: true}}, nil
 	}
@@ -82,7 +85,9 @@ func all[T any](r *ui.Request, path string) (items []T, _ error) {
 
 // heading names the subject of an action's page, and translates its title and its explanation.
 func heading(r *ui.Request, subject, title, lead string) {
-	r.Kind, r.Title, r.Lead = view.Clean(subject), r.T(title), r.T(lead)
+	r.Kind = view.Clean(subject)
+	r.Title = r.T(title)
+	r.Lead = r.T(lead)
 }
 
 func link(r *ui.Request, label, path string) view.Cell { return view.Text(r.T(label)).To(path) }
@@ -157,8 +162,11 @@ func filterOf(r *ui.Request, names []string, switches ...string) filter {
 // date returns the value of a flag that is a date, or the zero time.
 func (f filter) date(name string) (time.Time, error) {
 	millis, err := input.Date(name, f.values[name])
-	if millis == 0 {
+	if err != nil {
 		return time.Time{}, err
+	}
+	if millis == 0 {
+		return time.Time{}, nil
 	}
 	return millis.Time(), nil
 }
@@ -177,8 +185,11 @@ func matches[T any](
 			}
 		}
 		found, err := ui.Matches[T](r, path, texts)
+		if err != nil {
+			return err
+		}
 		rows(r, table(r, title), found)
-		return err
+		return nil
 	}
 }
 

@@ -63,10 +63,13 @@ func listSubscribers(r *ui.Request) error {
 	found, err := ui.List[person.Summary](r, s, persons.Path+"list", &persons.ListRequest{
 		Filter: person.Filter{Group: f.values["group"], Erasing: f.values["erasing"] != ""},
 	})
+	if err != nil {
+		return err
+	}
 	subscriberRows(r, s, found)
 	f.empty(r, s, "Enrol your first subscriber, or import many with quorate person import.")
 	r.ShowCommand(s, words("person list", f.flags...))
-	return err
+	return nil
 }
 
 func subscriberTable(r *ui.Request, title string) *view.Section {
@@ -155,10 +158,13 @@ func claimsField() ui.Field {
 
 func readSubscriber(r *ui.Request, did string) (*persons.View, error) {
 	p, err := admin.Post[*persons.View](r.Context(), r.Service, persons.Path+"show", persons.Request{Person: did})
-	if err == nil && p.Record == nil {
+	if err != nil {
+		return nil, err
+	}
+	if p.Record == nil {
 		p.Record = new(person.Record)
 	}
-	return p, err
+	return p, nil
 }
 
 func subscriberName(p *persons.View) string {
@@ -175,7 +181,8 @@ func subscriberFacts(r *ui.Request, p *persons.View) *view.Section {
 	r.Fact(s, "Phone number", number)
 	r.Fact(s, "ID", view.Text(p.ID))
 	for _, name := range slices.Sorted(maps.Keys(p.Claims)) {
-		if value := view.Text(fmt.Sprint(p.Claims[name])); name == "name" {
+		value := view.Text(fmt.Sprint(p.Claims[name]))
+		if name == "name" {
 			r.Fact(s, "Full name", value)
 		} else {
 			s.Facts = append(s.Facts, view.Fact{Label: view.Clean(name), Value: value})
@@ -189,7 +196,9 @@ func subscriberFacts(r *ui.Request, p *persons.View) *view.Section {
 
 func showSubscriber(r *ui.Request, p *persons.View) error {
 	path := itemPath(subscribersPath, p.DID)
-	r.Kind, r.Title, r.Badge = r.T("Subscriber"), subscriberName(p), status(r, p.Status)
+	r.Kind = r.T("Subscriber")
+	r.Title = subscriberName(p)
+	r.Badge = status(r, p.Status)
 	r.Button("Create a passkey link", path+"/link", ui.Primary)
 	r.Button("Change", path+"/change", "")
 	switch {

@@ -26,11 +26,14 @@ type organisation struct {
 // organisations returns those that the admin can change, by name: all with a governance key, and otherwise their own.
 func organisations(r *ui.Request) ([]client.Organisation, error) {
 	all, err := r.Ledger.Registry().Organisations(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	if len(r.KeysWith(record.KeyRoleGovernance)) == 0 {
 		all = slices.DeleteFunc(all, func(o client.Organisation) bool { return len(adminKeys(r, o.ID)) == 0 })
 	}
 	slices.SortFunc(all, func(a, b client.Organisation) int { return strings.Compare(a.Name, b.Name) })
-	return all, err
+	return all, nil
 }
 
 // adminKeys returns the admin's keys that sign for an organisation.

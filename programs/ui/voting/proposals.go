@@ -31,7 +31,10 @@ type ballot struct {
 
 func newBallot(r *ui.Request) (*ballot, error) {
 	members, _, err := r.Ledger.Members().Latest(r.Context())
-	return &ballot{r, members}, err
+	if err != nil {
+		return nil, err
+	}
+	return &ballot{r, members}, nil
 }
 
 // keysOf returns the admin's governance keys of the current members for which want is true.
@@ -133,15 +136,19 @@ func tasks(r *ui.Request) (tasks []ui.Task, _ error) {
 		}
 	}
 	c, err := governance.NewestCandidate(r.Context(), r.Ledger, r.Now)
+	if err != nil {
+		return tasks, err
+	}
 	if c != nil && c.Pending() {
 		link := view.Text(r.T("%s waits to become a member", c.Name)).To(proposalPath(c.Proposal))
 		tasks = append(tasks, ui.Task{Link: link})
 	}
-	return tasks, err
+	return tasks, nil
 }
 
 func listProposals(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Proposals"), r.T("The members vote on every change to the consortium.")
+	r.Title = r.T("Proposals")
+	r.Lead = r.T("The members vote on every change to the consortium.")
 	r.Button("Review an application", "/proposals/application", ui.Primary)
 	r.Button("Change an organisation", "/organisations", "")
 	b, err := newBallot(r)
@@ -171,11 +178,11 @@ func listProposals(r *ui.Request) error {
 		}
 		s.Row(titleLink(r, p), status, approvals(r, p), b.proposer(p), view.Date(p.Proposal.Proposal.Time))
 	}
-	if command := []string{"gov", "list"}; all {
-		r.ShowCommand(s, append(command, "--all"))
-	} else {
-		r.ShowCommand(s, command)
+	command := []string{"gov", "list"}
+	if all {
+		command = append(command, "--all")
 	}
+	r.ShowCommand(s, command)
 	return nil
 }
 
@@ -195,7 +202,8 @@ func readProposal(r *ui.Request) (p *proposal, err error) {
 	if err := r.Read(&p.ShownProposal, []string{"gov", "show"}, p.index); err != nil {
 		return nil, err
 	}
-	r.Kind, r.Title = r.T("Proposal %d", p.Proposal.LogIndex), r.ProposalTitle(p.Proposal.Proposal.Title)
+	r.Kind = r.T("Proposal %d", p.Proposal.LogIndex)
+	r.Title = r.ProposalTitle(p.Proposal.Proposal.Title)
 	r.Badge = badge(r, p.Status)
 	if r.Title == "" {
 		r.Title = r.Kind
@@ -313,6 +321,9 @@ func (p *proposal) consequences() {
 // a long one.
 func (p *proposal) changes() error {
 	changes, err := gov.Changes(p.Context(), p.Ledger, p.ProposalPage)
+	if err != nil {
+		return err
+	}
 	if len(changes) > 1 {
 		s := p.Table("In short", "", "Operation")
 		for _, c := range changes {
@@ -333,7 +344,7 @@ func (p *proposal) changes() error {
 			p.Add("The whole new text", "").Code = view.Lines(c.Text)
 		}
 	}
-	return err
+	return nil
 }
 
 // brief returns the details of an operation on one line, with long values cut.

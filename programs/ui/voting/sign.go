@@ -41,11 +41,14 @@ func review(r *ui.Request, result *ui.Result) error {
 	if report := r.Offer(result); report != nil {
 		offerPage{r, report, path}.nextStep()
 		r.ListOffer(report, path)
-	} else if call, err := signing.ReadCallFile(path); err == nil {
-		reviewCall(r, path, call.Call.Contract)
-	} else { // It is a member set, and the output describes it.
-		r.Copy(r.Add("", ""), "This kind of file is signed on the command line", "quorate sign --help")
+		return nil
 	}
+	call, err := signing.ReadCallFile(path)
+	if err != nil { // It is a member set, and the output describes it.
+		r.Copy(r.Add("", ""), "This kind of file is signed on the command line", "quorate sign --help")
+		return nil
+	}
+	reviewCall(r, path, call.Call.Contract)
 	return nil
 }
 

@@ -39,7 +39,8 @@ func vote(r *ui.Request) error {
 			Label:   "Approve even if the rule would have refused all recent certificates",
 			Reasons: []reason.Code{reason.RuleRefusesAll}})
 	}
-	r.Lead, r.Badge = r.T(c.lead), view.Cell{} // The result has the new status.
+	r.Lead = r.T(c.lead)
+	r.Badge = view.Cell{} // The result has the new status.
 	r.Form(c.label, ui.Action{
 		Command:   []string{"gov", c.verb, "--digest", digest},
 		Arguments: []string{p.index},
@@ -85,7 +86,8 @@ func proposeApplication(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Kind, r.Title = r.T("Proposals"), r.T("Review an application")
+	r.Kind = r.T("Proposals")
+	r.Title = r.T("Review an application")
 	r.Lead = r.T("An organisation applies with quorate join, and sends you the file. You see what it asks for before anything is signed.")
 	r.Form("", ui.Action{
 		Command: []string{"gov", "propose"},
@@ -121,8 +123,11 @@ func showOutcome(r *ui.Request, result *ui.Result) error {
 	if result.Code != 0 { // The output has the refusal.
 		return nil
 	}
-	if err := result.Decode(&outcome); err != nil || outcome.Proposal == 0 { // There was nothing to change.
+	if err := result.Decode(&outcome); err != nil {
 		return err
+	}
+	if outcome.Proposal == 0 {
+		return nil // There was nothing to change.
 	}
 	p, err := r.Ledger.Governance().Proposal(r.Context(), outcome.Proposal)
 	if err != nil {
