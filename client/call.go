@@ -22,11 +22,11 @@ import (
 // contract.EncodeValue accepts. The error has the code reason.BadArguments.
 func NewCall(name, command, business string, arguments map[string]any) (*ledger.Call, error) {
 	encoded, err := contract.EncodeValue(arguments)
-	call := &ledger.Call{Contract: name, Command: command, Business: business, Arguments: encoded}
-	if err == nil {
-		err = call.Check()
-	}
 	if err != nil {
+		return nil, reason.New(reason.BadArguments, "%v", err)
+	}
+	call := &ledger.Call{Contract: name, Command: command, Business: business, Arguments: encoded}
+	if err := call.Check(); err != nil {
 		return nil, reason.New(reason.BadArguments, "%v", err)
 	}
 	return call, nil

@@ -97,7 +97,8 @@ type certificateVerifier struct {
 }
 
 func (p *certificateVerifier) prove() error {
-	out, sum := p.out, ledger.Sum(p.der)
+	out := p.out
+	sum := ledger.Sum(p.der)
 	key := ""
 	if cert, err := profile.Read(p.der); err == nil {
 		id := ledger.Sum(cert.SPKI)

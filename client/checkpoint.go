@@ -14,9 +14,11 @@ func (c *Client) Checkpoint(ctx context.Context) (note []byte, v *tlog.Verified,
 		v    *tlog.Verified
 	}
 	s, err := withFailover(c, func() (s shown, err error) {
-		if s.note, err = c.transport.get(ctx, c.transport.v1("/checkpoint")); err == nil {
-			s.v, err = c.Following(ctx).Verify(s.note)
+		s.note, err = c.transport.get(ctx, c.transport.v1("/checkpoint"))
+		if err != nil {
+			return s, err
 		}
+		s.v, err = c.Following(ctx).Verify(s.note)
 		return s, err
 	})
 	return s.note, s.v, err

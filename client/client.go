@@ -134,7 +134,8 @@ func New(cfg Config) (*Client, error) {
 	}
 	guarded := cfg.Announced != nil
 	if guarded {
-		cfg.HTTP, cfg.Announced = withRouter(cfg), nil // Derived clients inherit the router.
+		cfg.HTTP = withRouter(cfg)
+		cfg.Announced = nil // Derived clients inherit the router.
 	}
 	if cfg.Reader != nil {
 		cfg.HTTP = withReader(cfg)
@@ -245,13 +246,15 @@ func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []
 					return err
 				},
 			})
-			size = size + len(raw)
-			waited = waited + time.Since(asked)
-			if err == nil && more && (size > c.maxListing || waited > c.cfg.Wait) {
-				err = untrusted("the list of records did not end after %d bytes and %v",
-					size, waited.Round(time.Second))
-			}
 			if err != nil {
+				yield(record.Record{}, translate(err))
+				return
+			}
+			size += len(raw)
+			waited += time.Since(asked)
+			if more && (size > c.maxListing || waited > c.cfg.Wait) {
+				err := untrusted("the list of records did not end after %d bytes and %v",
+					size, waited.Round(time.Second))
 				yield(record.Record{}, translate(err))
 				return
 			}
@@ -279,9 +282,10 @@ func parseRecords(raw, prefix, after []byte) (records []record.Record, more bool
 		return nil, false, untrusted("malformed list of records: %v", err)
 	}
 	for _, r := range page.Records {
-		k, err1 := hex.DecodeString(r.Key)
-		v, err2 := hex.DecodeString(r.Value)
-		if err1 != nil || err2 != nil || !bytes.HasPrefix(k, prefix) || (after != nil && bytes.Compare(k, after) <= 0) {
+		k, keyErr := hex.DecodeString(r.Key)
+		v, valueErr := hex.DecodeString(r.Value)
+		inOrder := after == nil || bytes.Compare(k, after) > 0
+		if keyErr != nil || valueErr != nil || !bytes.HasPrefix(k, prefix) || !inOrder {
 			return nil, false, untrusted("the records do not match the request or are out of order")
 		}
 		records = append(records, record.Record{Key: k, Value: v})
@@ -325,9 +329,10 @@ func (c *Client) Forward(
 ) (ledger.Result, error) {
 	return withFailover(c, func() (ledger.Result, error) {
 		res, err := c.Submit(ctx, submission)
-		if err == nil {
-			err = check(&res)
+		if err != nil {
+			return res, err
 		}
+		err = check(&res)
 		return res, err
 	})
 }

@@ -100,8 +100,11 @@ func (c *Client) submitUnverified(ctx context.Context, s *ledger.Submission) (le
 		return ledger.Result{}, err
 	}
 	res, err := c.submit(ctx, s.Encode(), env.ID)
-	if err == nil && len(res.Verdicts) != len(s.Bodies) {
-		err = untrusted("%d verdicts for %d operations", len(res.Verdicts), len(s.Bodies))
+	if err != nil {
+		return res, err
 	}
-	return res, err
+	if len(res.Verdicts) != len(s.Bodies) {
+		return res, untrusted("%d verdicts for %d operations", len(res.Verdicts), len(s.Bodies))
+	}
+	return res, nil
 }

@@ -65,10 +65,13 @@ func (cs Contracts) List(ctx context.Context) ([]wire.Contract, error) {
 func (cs Contracts) Contract(ctx context.Context, name string) (*wire.Contract, error) {
 	return withFailover(cs.c, func() (*wire.Contract, error) {
 		deployed, err := getJSON[wire.Contract](ctx, cs.c, cs.c.transport.contractPath(name, "", nil))
-		if err == nil && deployed.Declaration == nil {
+		if err != nil {
+			return nil, err
+		}
+		if deployed.Declaration == nil {
 			return nil, untrusted("contract %s has no declaration", name)
 		}
-		return deployed, err
+		return deployed, nil
 	})
 }
 
@@ -107,12 +110,13 @@ func (cs Contracts) QueryAll(ctx context.Context, name, query string, arguments 
 	return func(yield func(any, error) bool) {
 		for page := (contract.Page{}); ; {
 			result, next, err := cs.Query(ctx, name, query, arguments, page)
-			items, ok := result.([]any)
-			if err == nil && (!ok || next != "" && next == page.After) {
-				err = fmt.Errorf("query %s of %s does not return pages of a list", query, name)
-			}
 			if err != nil {
 				yield(nil, err)
+				return
+			}
+			items, ok := result.([]any)
+			if !ok || next != "" && next == page.After {
+				yield(nil, fmt.Errorf("query %s of %s does not return pages of a list", query, name))
 				return
 			}
 			for _, item := range items {
@@ -160,15 +164,20 @@ func (cs Contracts) Get(ctx context.Context, name, key string) (*Value, error) {
 			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d",
 				status.Size, cs.c.minSize)
 		}
-		v.LogIndex, v.Written, v.AsOf = w.LogIndex, w.Time.Time(), status.AsOf
+		v.LogIndex = w.LogIndex
+		v.Written = w.Time.Time()
+		v.AsOf = status.AsOf
 		v.Value, err = decodeValue(w.Value)
 		return v, err
 	})
-	if err == nil && v.Value == nil {
+	if err != nil {
+		return nil, err
+	}
+	if v.Value == nil {
 		return nil, fmt.Errorf("%w: %w",
 			ledger.ErrNotFound, reason.New(reason.NotFound, "entry %d deleted %q", v.LogIndex, key))
 	}
-	return v, err
+	return v, nil
 }
 
 // KeyHistory yields the writes to a contract's key, newest first. Each is verified and names the next, so none is
@@ -209,10 +218,15 @@ func (cs Contracts) history(
 			trust := tlog.CachingVerifier(cs.c.Following(ctx))
 			for _, reported := range page.Entries {
 				e, err := eventOf(trust, []byte(reported.Receipt), reported.LogIndex)
-				if err == nil && !follows(before, &e) {
-					err = untrusted("entry %d does not belong at this place in the history", e.LogIndex)
+				if err != nil {
+					yield(e, err)
+					return
 				}
-				if !yield(e, err) || err != nil {
+				if !follows(before, &e) {
+					yield(e, untrusted("entry %d does not belong at this place in the history", e.LogIndex))
+					return
+				}
+				if !yield(e, nil) {
 					return
 				}
 				before = &e

@@ -145,10 +145,13 @@ func (cs Contracts) Source(ctx context.Context, parts []ledger.Hash) ([]byte, er
 	ctx = WithAnnounced(ctx) // The hashes prove the text.
 	return withFailover(cs.c, func() ([]byte, error) {
 		source, err := record.ReadSource(record.GetterOf(ctx, cs.c), parts)
-		if err == nil && source == nil {
-			err = reason.New(reason.UnknownSource, "")
+		if err != nil {
+			return nil, err
 		}
-		return source, err
+		if source == nil {
+			return nil, reason.New(reason.UnknownSource, "")
+		}
+		return source, nil
 	})
 }
 
@@ -186,11 +189,17 @@ func (reg Registry) KeyOwner(ctx context.Context, key ledger.Hash) (ledger.OrgID
 	var owner record.Org
 	get := record.GetterOf(ctx, reg.c)
 	found, err := get.Into(record.KindRegistry, key[:], &registered)
+	if err != nil {
+		return ledger.OrgID{}, "", err
+	}
 	if found {
 		found, err = get.Into(record.KindOrg, registered.Owner[:], &owner)
+		if err != nil {
+			return ledger.OrgID{}, "", err
+		}
 	}
-	if err == nil && !found {
-		err = reason.New(reason.NotAuthenticated, "key %x is not registered", key)
+	if !found {
+		return ledger.OrgID{}, "", reason.New(reason.NotAuthenticated, "key %x is not registered", key)
 	}
-	return registered.Owner, owner.Name, err
+	return registered.Owner, owner.Name, nil
 }

@@ -124,20 +124,26 @@ func (c *Client) DevicesOf(ctx context.Context, ders [][]byte) ([]*Device, error
 func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	sources := c.Sources()
 	d, err := fetchHeldDevice(ctx, c, key, holder)
+	if err != nil {
+		return nil, err
+	}
 	for _, other := range sources[1:] {
-		if d != nil || err != nil {
+		if d != nil {
 			break
 		}
 		d, _ = fetchHeldDevice(ctx, other, key, holder) // After a failure, the first answer remains.
 	}
-	return d, err
+	return d, nil
 }
 
 func fetchHeldDevice(ctx context.Context, c *Client, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	ctx = WithAnnounced(ctx) // The records only say where to look.
 	id, found, err := record.HeldID(record.GetterOf(ctx, c), key, holder)
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	devices, err := c.Devices(ctx, []ledger.Hash{id})
 	if err != nil {
@@ -317,15 +323,17 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 		return nil, untrusted("entry %d is not the holder's activation", index)
 	}
 	d.Activation, err = d.status(trust, reported.Activation)
+	if err != nil {
+		return nil, err
+	}
 	d.ActivationIndex = index
-	d.Independent = activation.Independent && holder != d.Owner &&
-		d.Activation != ledger.Revoked
+	d.Independent = activation.Independent && holder != d.Owner && d.Activation != ledger.Revoked
 	for i, c := range d.Certificates {
 		if d.Independent && (i == 0 || c.LogIndex < index) && c.Effects.FirstStatus() != ledger.Revoked {
 			d.Profile = c.Effects.Profile
 		}
 	}
-	return d, err
+	return d, nil
 }
 
 // addCertificate verifies an identity certificate and its status, and adds it to the device.
@@ -347,7 +355,11 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 	if err != nil {
 		return err
 	}
-	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, e.SerialOf(cert), pub.Profile
+	d.ID = *e.Device
+	d.Key = key
+	d.Owner = *e.Owner
+	d.Serial = e.SerialOf(cert)
+	d.Profile = pub.Profile
 	d.KeyID = ledger.Sum(cert.SPKI)
 	d.Certificates = append(d.Certificates, DeviceCertificate{
 		DER:      reported.Certificate,

@@ -191,8 +191,11 @@ func (f *Follower) take(ctx context.Context, page *feedPage, out *feedStep) (err
 	if lastBlock != nil {
 		out.LastBlock = tlog.Checkpoint{Origin: v.Origin, Size: lastBlock.Size(), Root: lastBlock.Root()}
 	}
-	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(),
-		time.Unix(int64(v.Time), 0).UTC()
+	out.edge = edge
+	out.origin = v.Origin
+	out.Size = v.Size
+	out.Log = v.Log()
+	out.AsOf = time.Unix(int64(v.Time), 0).UTC()
 	f.c.transport.nodes.Saw(out.AsOf, f.c.cfg.Now())
 	return nil
 }

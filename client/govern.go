@@ -53,10 +53,13 @@ func (c *Client) try(ctx context.Context, raw []byte, n int) ([]ledger.Verdict, 
 			verdicts, err = c.DryRun(ctx, raw)
 			return err
 		})
-		if err == nil && len(verdicts) != n {
-			err = untrusted("%d verdicts for %d operations", len(verdicts), n)
+		if err != nil {
+			return nil, err
 		}
-		return verdicts, err
+		if len(verdicts) != n {
+			return nil, untrusted("%d verdicts for %d operations", len(verdicts), n)
+		}
+		return verdicts, nil
 	})
 }
 
@@ -131,11 +134,11 @@ func (gov Governance) proposal(ctx context.Context, index uint64) (*wire.Proposa
 	// The withdrawing proposal has a higher index, so the recursion ends.
 	if w := reported.Withdrawal; reported.Status.State == ledger.ProposalWithdrawn.String() && w.Proposal != nil {
 		by, err := gov.proposal(ctx, w.LogIndex)
-		if err == nil && by.Status.State != ledger.ProposalInForce.String() {
-			err = untrusted("withdrawn by the proposal of entry %d, which is %s", w.LogIndex, by.Status.State)
-		}
 		if err != nil {
 			return nil, err
+		}
+		if by.Status.State != ledger.ProposalInForce.String() {
+			return nil, untrusted("withdrawn by the proposal of entry %d, which is %s", w.LogIndex, by.Status.State)
 		}
 	}
 	return reported, nil

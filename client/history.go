@@ -58,10 +58,13 @@ func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*Ve
 			return nil, err
 		}
 		l, err := fetchHistory(ctx, c, device, at)
-		if err == nil && !slices.Contains(l.Keys, hex.EncodeToString(key[:])) {
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(l.Keys, hex.EncodeToString(key[:])) {
 			return nil, untrusted("the reported device never had key %x", key)
 		}
-		return l, err
+		return l, nil
 	})
 }
 

@@ -84,7 +84,7 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 		return out, nil
 	}
 	answered := false
-	failure := error(nil)
+	var failure error
 	for part := range slices.Chunk(pending, ledger.MaxOperations) {
 		if err := lookupPart(ctx, c, nodeLookup{ders: ders, names: names, fresh: fresh}, part, out); err != nil {
 			failure = err
@@ -104,7 +104,7 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 	var pending atomic.Pointer[[]int]
 	pending.Store(&which)
 	answered := false
-	notAllowed := error(nil)
+	var notAllowed error
 	for a := range failover.Ask(ctx, c.transport.nodes,
 		0, func(ctx context.Context, node int) (map[int]*nodeResult, error) {
 			one := query

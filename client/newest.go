@@ -87,10 +87,13 @@ func settledAbsence(ctx context.Context, c *Client, unheard ledger.CertificateNa
 		return nil, err
 	}
 	statement, err := a.absence(ctx, got)
-	if err == nil && !statement.Contains(unheard) {
-		err = untrusted("%s signed a statement about a different certificate", statement.Member.Name)
+	if err != nil {
+		return nil, err
 	}
-	return statement, err
+	if !statement.Contains(unheard) {
+		return nil, untrusted("%s signed a statement about a different certificate", statement.Member.Name)
+	}
+	return statement, nil
 }
 
 // countMembers returns the index of the statement with the largest tree, and how many members of that tree's member set

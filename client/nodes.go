@@ -47,11 +47,14 @@ func (ns Nodes) All() []*Client { return ns.c.with(*ns.c.transport.urls.Load()..
 // not verify it. It has no effect without Config.Announced. A client with Config.Reader takes only HTTPS URLs, because
 // its token would otherwise let an eavesdropper read the private channel.
 func (ns Nodes) SetAnnounced(list []ledger.Announcement) {
-	t, all := ns.c.transport, slices.Clone(ns.c.cfg.Nodes)
+	t := ns.c.transport
+	all := slices.Clone(ns.c.cfg.Nodes)
 	for _, a := range list {
 		u, err := url.Parse(a.URL)
-		if err == nil && a.URL != "" && ns.c.guarded && !hasServer(all, u) &&
-			(t.cfg.Reader == nil || u.Scheme == "https") {
+		if err != nil || a.URL == "" {
+			continue
+		}
+		if ns.c.guarded && !hasServer(all, u) && (t.cfg.Reader == nil || u.Scheme == "https") {
 			all = append(all, a.URL)
 		}
 	}
@@ -72,7 +75,8 @@ func hasServer(urls []string, u *url.URL) bool {
 // Check asks the configured nodes for a verified checkpoint that is at most a minute old. If they have none, the client
 // uses the announced nodes too, until the next Check. Without announced nodes, Check sends no request.
 func (ns Nodes) Check(ctx context.Context) {
-	c, t := ns.c, ns.c.transport
+	c := ns.c
+	t := ns.c.transport
 	if len(*t.urls.Load()) == len(c.cfg.Nodes) {
 		return
 	}

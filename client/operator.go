@@ -50,40 +50,51 @@ type Issuance struct {
 // that is published gets reason.AlreadyPublished with its receipt, whatever its status is by now.
 func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, error) {
 	out, err := o.issueAll(ctx, items)
-	if err != nil || o.NoActivation {
+	if err != nil {
 		return out, err
+	}
+	if o.NoActivation {
+		return out, nil
 	}
 	// A device that turns out to need activation gets one more attempt, with a fresh lookup. A used-up allowance hides
 	// whether it does.
 	var again []Issuance
-	var ids []ledger.Hash
 	var at []int
 	for i := range out {
 		hidden := out[i].Code == reason.AllowanceUsed && items[i].Device != ledger.Hash{} && !items[i].activates()
 		if out[i].Code == reason.NotActivated || hidden {
 			again = append(again, items[i])
-			ids = append(ids, items[i].Device)
 			at = append(at, i)
 		}
 	}
 	if len(again) == 0 {
 		return out, nil
 	}
-	devices, err := awaitPublished(ctx, o.Client, func() ([]*Device, error) { return o.Client.Devices(ctx, ids) })
-	var second []Outcome
-	if err == nil {
-		for k := range again {
-			again[k].Seen = devices[k]
-		}
-		second, err = o.issueAll(ctx, again)
-	}
+	second, err := o.issueAgain(ctx, again)
 	for k, i := range at {
-		out[i].Err = err
-		if err == nil {
+		if err != nil {
+			out[i].Err = err
+		} else {
 			out[i] = second[k]
 		}
 	}
 	return out, nil
+}
+
+// issueAgain looks up the devices of items once more, updates the items, and publishes them.
+func (o *Operator) issueAgain(ctx context.Context, items []Issuance) ([]Outcome, error) {
+	ids := make([]ledger.Hash, len(items))
+	for i := range items {
+		ids[i] = items[i].Device
+	}
+	devices, err := awaitPublished(ctx, o.Client, func() ([]*Device, error) { return o.Client.Devices(ctx, ids) })
+	if err != nil {
+		return nil, err
+	}
+	for i := range items {
+		items[i].Seen = devices[i]
+	}
+	return o.issueAll(ctx, items)
 }
 
 // activates reports whether an activation, or the publication of a foreign device, goes with the certificate.
@@ -109,8 +120,8 @@ func (o *Operator) issueAll(ctx context.Context, items []Issuance) (out []Outcom
 			if f := items[n].Foreign; f != nil {
 				size += len(f.SPKI) + len(f.Name())
 			}
-			operations = operations + more
-			size = size + more*perOperation + len(items[n].Certificate)
+			operations += more
+			size += more*perOperation + len(items[n].Certificate)
 			weight += profile.CertificateWeight(items[n].Certificate)
 			full := operations > ledger.MaxOperations || size > ledger.MaxSubmission || weight > ledger.MaxWeight
 			if n > 0 && full {

@@ -25,9 +25,12 @@ func (p *prover) entry(reported *wire.Proved) error {
 	if err != nil {
 		return untrusted("%v", err)
 	}
-	provedJSON, err1 := json.Marshal(event)
-	reportedJSON, err2 := json.Marshal(reported.Event)
-	if err1 != nil || err2 != nil || !bytes.Equal(provedJSON, reportedJSON) {
+	provedJSON, err := json.Marshal(event)
+	if err != nil {
+		return untrusted("entry %d does not match the node's description", proof.Index)
+	}
+	reportedJSON, err := json.Marshal(reported.Event)
+	if err != nil || !bytes.Equal(provedJSON, reportedJSON) {
 		return untrusted("entry %d does not match the node's description", proof.Index)
 	}
 	return nil
@@ -106,10 +109,12 @@ func (p *prover) lifecycle(events []wire.Proved) (keys []string, err error) {
 		}
 		if i == 0 {
 			keys = append(keys, e.Lifecycle.Key)
-		} else if before := events[i-1]; e.Lifecycle.Previous != before.LogIndex ||
-			e.Lifecycle.Device != before.Lifecycle.Device {
-			return nil, untrusted("entry %d does not follow entry %d in the device's lifecycle",
-				e.LogIndex, before.LogIndex)
+		} else {
+			before := events[i-1]
+			if e.Lifecycle.Previous != before.LogIndex || e.Lifecycle.Device != before.Lifecycle.Device {
+				return nil, untrusted("entry %d does not follow entry %d in the device's lifecycle",
+					e.LogIndex, before.LogIndex)
+			}
 		}
 		if e.Lifecycle.Key != keys[len(keys)-1] {
 			return nil, untrusted("entry %d is for key %s, but the device has a different key",

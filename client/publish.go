@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -59,7 +58,8 @@ func Batches(items []Item) (out [][]Item) {
 	size := ledger.SignatureRoom
 	weight := uint64(0)
 	for _, it := range items {
-		n, w := max(len(it.DER), len(it.Body))+perItem, max(profile.CertificateWeight(it.DER), ledger.Weight(it.Body))
+		n := max(len(it.DER), len(it.Body)) + perItem
+		w := max(profile.CertificateWeight(it.DER), ledger.Weight(it.Body))
 		full := size+n > ledger.MaxSubmission || weight+w > ledger.MaxWeight || len(run) == ledger.MaxOperations
 		if full && len(run) > 0 {
 			out = append(out, run)
@@ -68,8 +68,8 @@ func Batches(items []Item) (out [][]Item) {
 			weight = 0
 		}
 		run = append(run, it)
-		size = size + n
-		weight = weight + w
+		size += n
+		weight += w
 	}
 	if len(run) > 0 {
 		out = append(out, run)
@@ -140,10 +140,13 @@ func (c *Client) submit(ctx context.Context, raw []byte, id ledger.Hash) (res le
 	defer c.reportWaiting(ctx)()
 	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
 		res, err = c.Submit(ctx, raw)
-		if err == nil && res.ID != id {
+		if err != nil {
+			return err
+		}
+		if res.ID != id {
 			return untrusted("the result is for a different transaction, %x", res.ID)
 		}
-		return err
+		return nil
 	})
 	return res, err
 }
@@ -268,7 +271,8 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 		if o.Code != reason.AlreadyPublished || o.Found != nil || o.Err != nil {
 			continue
 		}
-		if o.Err = lost; lost != nil { // the nodes are unreachable or busy, so skip the individual lookups
+		if lost != nil { // the nodes are unreachable or busy, so skip the individual lookups
+			o.Err = lost
 			continue
 		}
 		// The node that was asked is behind.
@@ -398,8 +402,10 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 		case o.Code != reason.AlreadyPublished || o.Found != nil || o.Err != nil:
 		case would[ledger.Sum(o.DER)]:
 			o.Code = reason.Accepted // a duplicate within items
+		case lost != nil:
+			o.Err = lost
 		default:
-			o.Err = cmp.Or(lost, ledger.ErrNotFound)
+			o.Err = ledger.ErrNotFound
 		}
 	}
 	return out, nil

@@ -101,16 +101,18 @@ func (s *pipeline) sendAll(ctx context.Context, items iter.Seq2[Item, error]) er
 			due = nil
 			continue
 		}
-		if ok, err := s.screen(x.item); err != nil {
+		ok, err := s.screen(x.item)
+		if err != nil {
 			return err
-		} else if !ok {
+		}
+		if !ok {
 			continue
 		}
 		if len(batch) == 0 {
 			startTimer()
 		}
 		batch = append(batch, x.item)
-		size = size + len(x.item.DER)
+		size += len(x.item.DER)
 		if size > ledger.MaxSubmission {
 			all := Batches(batch)
 			rest := all[len(all)-1]
@@ -135,7 +137,10 @@ func (s *pipeline) screen(it Item) (ok bool, err error) {
 	if code, refused := reason.CodeOf(err); refused && !s.p.Whole {
 		return false, s.Report([]Outcome{{Item: it, Code: code}})
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 // An arrival is a certificate that was read, a read error, or the expiry of the delay.
@@ -190,14 +195,16 @@ func (s *pipeline) send(ctx context.Context, items []Item) {
 // interruption, is recorded only once.
 func (s *pipeline) finishOldest(a txResult) {
 	s.underway = s.underway[1:]
-	if a.err == nil {
-		a.err = s.Report(a.out)
-	} else if slices.ContainsFunc(s.errs, func(earlier error) bool {
-		return errors.Is(earlier, context.Canceled) || earlier.Error() == a.err.Error()
-	}) {
+	if a.err != nil {
+		known := slices.ContainsFunc(s.errs, func(earlier error) bool {
+			return errors.Is(earlier, context.Canceled) || earlier.Error() == a.err.Error()
+		})
+		if !known {
+			s.errs = append(s.errs, a.err)
+		}
 		return
 	}
-	if a.err != nil {
-		s.errs = append(s.errs, a.err)
+	if err := s.Report(a.out); err != nil {
+		s.errs = append(s.errs, err)
 	}
 }

@@ -15,7 +15,8 @@ func (c *Client) HTTP() *http.Client { return c.cfg.HTTP }
 
 // withReader returns a copy of cfg.HTTP that sends the tokens of cfg.Reader for cfg.Channel.
 func withReader(cfg Config) *http.Client {
-	out, next := *cfg.HTTP, cmp.Or(cfg.HTTP.Transport, http.DefaultTransport)
+	out := *cfg.HTTP
+	next := cmp.Or(cfg.HTTP.Transport, http.DefaultTransport)
 	if t, ok := next.(*readerTransport); ok { // The client derives from another.
 		if t.cfg.Channel == cfg.Channel {
 			return cfg.HTTP
@@ -40,22 +41,30 @@ type cachedToken struct {
 	signed time.Time
 }
 
-func (t *readerTransport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
-	// The monotonic clock stops while a machine is suspended.
-	now := t.cfg.Now().Round(0)
-	host := ledger.TokenHost(r.URL)
-	t.mu.Lock()
-	token := t.tokens[host]
-	if now.Sub(token.signed).Abs() > time.Minute {
-		if token.text, err = ledger.NewReaderToken(t.cfg.Reader, t.cfg.Channel, r.URL, now); err == nil {
-			t.tokens[host] = cachedToken{token.text, now}
-		}
-	}
-	t.mu.Unlock()
+func (t *readerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	token, err := t.token(r)
 	if err != nil {
 		return nil, err
 	}
 	r = r.Clone(r.Context())
-	r.Header.Set("Authorization", "Bearer "+token.text)
+	r.Header.Set("Authorization", "Bearer "+token)
 	return t.next.RoundTrip(r)
+}
+
+// token returns a token for the host of a request. It signs a new one once a minute.
+func (t *readerTransport) token(r *http.Request) (string, error) {
+	// The monotonic clock stops while a machine is suspended.
+	now := t.cfg.Now().Round(0)
+	host := ledger.TokenHost(r.URL)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if cached := t.tokens[host]; now.Sub(cached.signed).Abs() <= time.Minute {
+		return cached.text, nil
+	}
+	text, err := ledger.NewReaderToken(t.cfg.Reader, t.cfg.Channel, r.URL, now)
+	if err != nil {
+		return "", err
+	}
+	t.tokens[host] = cachedToken{text, now}
+	return text, nil
 }

@@ -67,7 +67,8 @@ func (cs Contracts) Appointments(ctx context.Context, name string, key *ledger.H
 			if err != nil || len(rec.Key) != start+len(a.Key)+len(a.Organisation) {
 				return nil, untrusted("a record of roles in contract %s does not decode: %v", name, err)
 			}
-			a.Key, a.Organisation = ledger.Hash(rec.Key[start:]), ledger.OrgID(rec.Key[start+len(a.Key):])
+			a.Key = ledger.Hash(rec.Key[start:])
+			a.Organisation = ledger.OrgID(rec.Key[start+len(a.Key):])
 			for _, r := range list {
 				a.Role = r.Role
 				a.Scope = r.Scope

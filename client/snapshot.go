@@ -56,18 +56,23 @@ func fetchSnapshot(
 	}
 	var failure error
 	for a := range failover.Ask(ctx, c.transport.nodes, c.transport.prepare(ctx, failover.Long), open) {
-		var s *verify.Snapshot
-		if a.Err == nil {
-			s, a.Err = readSnapshot(ctx, c, a.Node, a.Value, previous)
+		if a.Err != nil {
+			failure = moreInformative(failure, a.Err)
+			continue
 		}
-		if a.Err == nil && check != nil {
-			a.Err = check(s)
+		s, err := readSnapshot(ctx, c, a.Node, a.Value, previous)
+		if err != nil {
+			failure = moreInformative(failure, err)
+			continue
 		}
-		if a.Err == nil {
-			c.transport.nodes.Prefer(a.Node)
-			return s, nil
+		if check != nil {
+			if err := check(s); err != nil {
+				failure = moreInformative(failure, err)
+				continue
+			}
 		}
-		failure = moreInformative(failure, a.Err)
+		c.transport.nodes.Prefer(a.Node)
+		return s, nil
 	}
 	return nil, translate(orNoNode(failure))
 }

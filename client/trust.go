@@ -49,14 +49,17 @@ func (t *following) Verify(note []byte) (*tlog.Verified, error) {
 		return nil, *err
 	}
 	v, err := t.cosigned(note)
-	if check, ok := t.ctx.Value(treeCheckKey{}).(func(tlog.Checkpoint) error); ok && err == nil {
+	if err != nil {
+		return nil, err
+	}
+	if check, ok := t.ctx.Value(treeCheckKey{}).(func(tlog.Checkpoint) error); ok {
 		if err = check(v.Checkpoint); err != nil {
 			err = untrusted("checking the tree of a proof: %v", err)
 			t.wrong.Store(&err)
 			return nil, err
 		}
 	}
-	return v, err
+	return v, nil
 }
 
 func (t *following) cosigned(note []byte) (*tlog.Verified, error) {

@@ -54,9 +54,11 @@ func findCertificate(ctx context.Context, c *Client, der []byte) (*Found, error)
 	spki := ledger.Sum(cert.SPKI)
 	want := sha256.Sum256(der)
 	if cert.Issued() {
-		if index, found, err := record.FindOperatorCertificate(record.GetterOf(ctx, c), want); err != nil {
+		index, found, err := record.FindOperatorCertificate(record.GetterOf(ctx, c), want)
+		if err != nil {
 			return nil, err
-		} else if found {
+		}
+		if found {
 			return c.Published(ctx, index, der)
 		}
 	}
@@ -136,7 +138,10 @@ func fetchReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]by
 			return nil, err
 		}
 		rest, err := fetchReceipts(ctx, c, indexes[half:], ders[half:])
-		return append(first, rest...), err
+		if err != nil {
+			return nil, err
+		}
+		return append(first, rest...), nil
 	}
 	if err != nil {
 		return nil, translate(err)

@@ -235,8 +235,8 @@ func (b *alarmStore) raise(f problem) error {
 			return err
 		}
 	}
-	c.Alarms = c.Alarms + 1
-	c.Events = c.Events + 1
+	c.Alarms++
+	c.Events++
 	b.open[id] = a
 	b.stage("raised", a)
 	return nil

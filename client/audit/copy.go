@@ -111,28 +111,43 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	if c.index, err = openIndex(fsys, path.Join(dir, indexDir)); err != nil {
 		return bad(err)
 	}
-	raw, err := c.index.Get([]byte(progressKey))
-	if err == nil && raw != nil {
-		if err = ledger.Decode(raw, &c.progress); err == nil && c.Version != progressVersion {
-			err = fmt.Errorf("the copy has format version %d, but this build reads version %d; start a new copy in another directory", c.Version, progressVersion)
-		}
-	}
-	if err != nil {
+	if err := c.load(); err != nil {
 		return bad(errors.Join(err, c.close()))
 	}
-	if c.tiles, err = tilestore.Open(fsys, dir, path.Join(dir, layout.Log(0)), c.Size); err != nil {
-		return bad(errors.Join(damaged(err), c.close()))
+	return c, nil
+}
+
+// load reads the progress from the open index, and then opens the tiles and the state at that size.
+func (c *ledgerCopy) load() error {
+	raw, err := c.index.Get([]byte(progressKey))
+	if err != nil {
+		return err
 	}
-	if c.Size > 0 && c.tiles.Root() != c.Root {
-		return bad(errors.Join(reason.New(reason.CopyDamaged, "the tiles do not match the root recorded at size %d",
-			c.Size), c.close()))
+	if raw != nil {
+		if err := ledger.Decode(raw, &c.progress); err != nil {
+			return err
+		}
+		if c.Version != progressVersion {
+			return fmt.Errorf("the copy has format version %d, but this build reads version %d; start a new copy in another directory", c.Version, progressVersion)
+		}
+	}
+
+	c.tiles, err = tilestore.Open(c.fs, c.dir, path.Join(c.dir, layout.Log(0)), c.Size)
+	if err != nil {
+		return damaged(err)
 	}
 	if c.Size == 0 {
 		c.state = state.Empty(c.index)
-	} else if c.state, err = state.Load(c.index, c.tiles.Frontier()); err != nil {
-		return bad(errors.Join(damaged(err), c.close()))
+		return nil
 	}
-	return c, nil
+	if c.tiles.Root() != c.Root {
+		return reason.New(reason.CopyDamaged, "the tiles do not match the root recorded at size %d", c.Size)
+	}
+	c.state, err = state.Load(c.index, c.tiles.Frontier())
+	if err != nil {
+		return damaged(err)
+	}
+	return nil
 }
 
 // damaged gives an error from loading the copy the code reason.CopyDamaged, unless a file could not be read at all.
@@ -147,11 +162,14 @@ func damaged(err error) error {
 // member's directory as a copy would truncate that member's log.
 func mayBeCopy(fsys vfs.FS, dir string) error {
 	names, err := fsys.List(dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	for _, name := range []string{layout.Genesis, layout.Signer, layout.Orderer} {
 		if slices.Contains(names, name) {
@@ -273,7 +291,7 @@ func (c *ledgerCopy) validate(entries [][]byte) (*validated, error) {
 		j.layers = append(j.layers, next)
 		j.entries = entries[:len(j.entries)+len(block)]
 		st = next
-		j.blocks = j.blocks + 1
+		j.blocks++
 	}
 	return j, nil
 }
@@ -321,7 +339,9 @@ func (c *ledgerCopy) store(j *validated, staged map[string][]byte) error {
 		records = append(records, st.Writes())
 	}
 	last := j.layers[len(j.layers)-1]
-	c.Size, c.Root, c.Note = last.Size(), last.Root(), nil
+	c.Size = last.Size()
+	c.Root = last.Root()
+	c.Note = nil
 	if c.tiles.Root() != c.Root {
 		return errors.New("writing the copy: the roots of the tiles and the state differ")
 	}

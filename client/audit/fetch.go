@@ -38,13 +38,16 @@ func (t *remoteTiles) ReadTile(tile tlog.Tile) ([]byte, error) {
 		return data, nil
 	}
 	data, err := t.n.client.Tile(t.ctx, tile)
+	if err != nil {
+		return nil, err
+	}
 	if len(t.tiles) >= maxTiles {
 		clear(t.tiles)
 	}
-	if err == nil && tile.Level >= 0 {
+	if tile.Level >= 0 {
 		t.tiles[tile] = data
 	}
-	return data, err
+	return data, nil
 }
 
 // entries returns the node's entries in [from, to) of a tree of the given size. It extends the range to the end of a
@@ -190,8 +193,11 @@ func (a *Auditor) extend(t *remoteTiles, note []byte, v *tlog.Verified, entries 
 		if u, ok := errors.AsType[*invalidBlock](err); ok {
 			return nil, a.halt(t, note, v, u)
 		}
-		if err != nil || len(j.layers) == 0 {
+		if err != nil {
 			return entries, err
+		}
+		if len(j.layers) == 0 {
+			return entries, nil
 		}
 	}
 }

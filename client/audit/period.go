@@ -15,40 +15,44 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
+// firstBlockAt returns the lowest height whose block time is t or later. If there is none, it returns the next height.
+func (c *ledgerCopy) firstBlockAt(t time.Time) (uint64, error) {
+	lo, hi := uint64(0), c.state.Channel().Height+1
+	for lo < hi {
+		mid := (lo + hi) / 2
+		b, err := c.block(mid)
+		if err != nil {
+			return 0, err
+		}
+		if b.Time.Time().Before(t) {
+			lo = mid + 1
+		} else {
+			hi = mid
+		}
+	}
+	return lo, nil
+}
+
 // period finds the first and last block in [from, to).
 func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
-	last := c.state.Channel().Height
-	var failed error
-	// first returns the lowest height whose block time is t or later.
-	first := func(t time.Time) uint64 {
-		lo := uint64(0)
-		hi := last + 1
-		for lo < hi {
-			mid := (lo + hi) / 2
-			b, err := c.block(mid)
-			failed = cmp.Or(failed, err)
-			if err != nil || !b.Time.Time().Before(t) {
-				hi = mid
-			} else {
-				lo = mid + 1
-			}
-		}
-		return lo
-	}
 	low := uint64(0)
-	high := last
 	if !from.IsZero() {
-		low = first(from)
+		start, err := c.firstBlockAt(from)
+		if err != nil {
+			return err
+		}
+		low = start
 	}
+	high := c.state.Channel().Height
 	if !to.IsZero() {
-		end := first(to)
+		end, err := c.firstBlockAt(to)
+		if err != nil {
+			return err
+		}
 		if end == 0 {
 			return errors.New("the log begins after the period")
 		}
 		high = end - 1
-	}
-	if failed != nil {
-		return failed
 	}
 	if low > high {
 		return errors.New("the copy has no block in the period")
@@ -93,11 +97,11 @@ func (c *ledgerCopy) walker(out *Report) (*walker, error) {
 		refused: map[reason.Code]uint64{},
 	}
 	for rec, err := range c.index.Records(record.KindOrg, nil) {
-		var o record.Org
-		if err == nil {
-			err = ledger.Decode(rec.Value, &o)
-		}
 		if err != nil {
+			return nil, fmt.Errorf("reading an organisation: %w", err)
+		}
+		var o record.Org
+		if err := ledger.Decode(rec.Value, &o); err != nil {
 			return nil, fmt.Errorf("reading an organisation: %w", err)
 		}
 		id := ledger.OrgID(rec.Key)
@@ -185,10 +189,11 @@ func (w *walker) entry(at uint64, raw []byte) error {
 // decided adds an entry to the report's decisions, in the format of the change feed.
 func (w *walker) decided(at uint64, raw []byte) error {
 	event, err := wire.Describe(at, raw)
-	if err == nil {
-		w.out.Decisions = append(w.out.Decisions, event)
+	if err != nil {
+		return err
 	}
-	return err
+	w.out.Decisions = append(w.out.Decisions, event)
+	return nil
 }
 
 // statuses counts, per owner, the status changes that an entry made. A status in advance counts when a
@@ -255,11 +260,11 @@ func (w *walker) space(id ledger.OrgID) *NamespaceRow {
 // end sorts the rows, and lists each namespace under its current owner.
 func (w *walker) end() error {
 	for rec, err := range w.c.index.Records(record.KindNamespace, nil) {
-		var n record.GrantedNamespace
-		if err == nil {
-			err = ledger.Decode(rec.Value, &n)
-		}
 		if err != nil {
+			return fmt.Errorf("reading a namespace: %w", err)
+		}
+		var n record.GrantedNamespace
+		if err := ledger.Decode(rec.Value, &n); err != nil {
 			return fmt.Errorf("reading a namespace: %w", err)
 		}
 		x := w.space(ledger.OrgID(rec.Key))

@@ -195,14 +195,14 @@ func (c *ledgerCopy) members(out *Report) error {
 		out.Members = append(out.Members, row)
 	}
 	for rec, err := range c.index.Records(record.KindMemberSet, nil) {
+		if err != nil {
+			return fmt.Errorf("reading an earlier member set: %w", err)
+		}
 		var r record.StoredMemberSet
-		if err == nil {
-			err = ledger.Decode(rec.Value, &r)
+		if err := ledger.Decode(rec.Value, &r); err != nil {
+			return fmt.Errorf("reading an earlier member set: %w", err)
 		}
-		var earlier *ledger.MemberSet
-		if err == nil {
-			earlier, err = ledger.ParseMemberSet(r.Document)
-		}
+		earlier, err := ledger.ParseMemberSet(r.Document)
 		if err != nil {
 			return fmt.Errorf("reading an earlier member set: %w", err)
 		}
@@ -221,11 +221,11 @@ func (c *ledgerCopy) members(out *Report) error {
 func (c *ledgerCopy) proposals(out *Report) error {
 	within := func(index uint64) bool { return index >= out.Period.FirstIndex && index <= out.Period.LastIndex }
 	for rec, err := range c.index.Records(record.KindProposal, nil) {
-		var p record.Proposal
-		if err == nil {
-			err = ledger.Decode(rec.Value, &p)
-		}
 		if err != nil {
+			return fmt.Errorf("reading a proposal: %w", err)
+		}
+		var p record.Proposal
+		if err := ledger.Decode(rec.Value, &p); err != nil {
 			return fmt.Errorf("reading a proposal: %w", err)
 		}
 		if index := binary.BigEndian.Uint64(rec.Key); within(index) || p.LogIndex > 0 && within(p.LogIndex) {

@@ -51,11 +51,11 @@ type RefusalCount struct {
 
 func (c *Checked) add(j *validated) {
 	c.Blocks += j.blocks
-	c.Transactions = c.Transactions + j.out.Transactions
-	c.Operations = c.Operations + j.out.Operations
-	c.Refusals = c.Refusals + j.out.Refusals
-	c.Signers = c.Signers + j.out.Signers
-	c.Unlogged = c.Unlogged + j.out.Unlogged
+	c.Transactions += j.out.Transactions
+	c.Operations += j.out.Operations
+	c.Refusals += j.out.Refusals
+	c.Signers += j.out.Signers
+	c.Unlogged += j.out.Unlogged
 	for code, n := range j.out.Taken {
 		i, found := slices.BinarySearchFunc(c.Taken, code, func(t RefusalCount, code reason.Code) int {
 			return int(t.Code) - int(code)
@@ -329,10 +329,11 @@ func (r *round) compare(ctx context.Context) error {
 		}
 		logged := slices.ContainsFunc(newest, func(t *verify.Trust) bool {
 			v, err := t.Verify(s.note)
-			if err == nil {
-				r.copy.cosigned(v, r.now) // This also records members with keys that the policy does not list.
+			if err != nil {
+				return false
 			}
-			return err == nil
+			r.copy.cosigned(v, r.now) // This also records members with keys that the policy does not list.
+			return true
 		})
 		if f == nil && s.v.Size == r.copy.Size {
 			r.copy.Note = s.note // The note may have been renewed, or lost in a crash.
@@ -433,8 +434,11 @@ func (r *round) compareUnproven(context.Context) error {
 // sets on the log do not follow from the policy's.
 func (r *round) trusts() (out []*verify.Trust, err error) {
 	t, err := verify.NewTrust(r.cfg.Policy, r.now)
-	if err != nil || r.cfg.Policy.Set == nil || r.copy.Size == 0 {
-		return []*verify.Trust{t}, err
+	if err != nil {
+		return nil, err
+	}
+	if r.cfg.Policy.Set == nil || r.copy.Size == 0 {
+		return []*verify.Trust{t}, nil
 	}
 	links := r.copy.state.MemberLinks(r.cfg.Policy.Set.Number)
 	if len(links) == 0 {
@@ -465,8 +469,7 @@ func (c *ledgerCopy) missing(size uint64) (time.Time, bool) {
 	if size >= c.Size || c.Size == 0 {
 		return time.Time{}, false
 	}
-	lo := uint64(0)
-	hi := c.state.Channel().Height
+	lo, hi := uint64(0), c.state.Channel().Height
 	for lo < hi { // Find the first block that starts at or after size.
 		mid := (lo + hi) / 2
 		if b, err := c.block(mid); err != nil || b.First >= size {
@@ -484,10 +487,13 @@ func (c *ledgerCopy) missing(size uint64) (time.Time, bool) {
 
 func (c *ledgerCopy) block(height uint64) (b record.Block, err error) {
 	found, err := record.Getter(c.index.record).Into(record.KindHeight, state.Uint64Key(height), &b)
-	if err == nil && !found {
-		err = fmt.Errorf("no block at height %d", height)
+	if err != nil {
+		return b, err
 	}
-	return b, err
+	if !found {
+		return b, fmt.Errorf("no block at height %d", height)
+	}
+	return b, nil
 }
 
 // writeCheckpoint writes the copy's checkpoint file next to its tiles, as C2SP tlog-tiles specifies.

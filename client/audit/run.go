@@ -46,7 +46,8 @@ func Clear(fsys vfs.FS, dir string, number uint64, why string, now func() time.T
 	if err != nil {
 		return errors.Join(err, c.close())
 	}
-	return errors.Join(b.clearNumber(number, why), b.close(), c.close())
+	err = b.clearNumber(number, why)
+	return errors.Join(err, b.close(), c.close())
 }
 
 func (b *alarmStore) clearNumber(number uint64, why string) error {

@@ -132,10 +132,7 @@ func (r *round) sampleNode(
 		if err != nil {
 			return err
 		}
-		err = r.checkOCSP(short, tiles, x, s, set)
-		if err == nil {
-			err = r.checkStatusProof(short, tiles, x, s)
-		}
+		err = r.checkAnswers(short, tiles, x, s, set)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -151,6 +148,16 @@ func (r *round) sampleNode(
 		}
 	}
 	return nil
+}
+
+// checkAnswers checks one node's OCSP response and status proof for a certificate.
+func (r *round) checkAnswers(
+	ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet,
+) error {
+	if err := r.checkOCSP(ctx, tiles, x, s, set); err != nil {
+		return err
+	}
+	return r.checkStatusProof(ctx, tiles, x, s)
 }
 
 // checkOCSP requests one certificate's status from one responder, and checks the response.
@@ -298,8 +305,12 @@ func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sam
 			evidence: evidence,
 		})
 	}
-	if other, err := r.checkProofTree(ctx, tiles, trust, answer.Proof); other != nil || err != nil {
+	other, err := r.checkProofTree(ctx, tiles, trust, answer.Proof)
+	if err != nil {
 		return err
+	}
+	if other != nil {
+		return nil
 	}
 	old := func(t time.Time) bool { return r.now.Sub(t) > r.cfg.MaxAge }
 	if s.Size < before.v.Size || old(s.AsOf) && !old(unix(before.v.Time)) {
@@ -332,9 +343,11 @@ func (c *ledgerCopy) choose(random io.Reader, n int) ([]uint64, error) {
 				return nil, fmt.Errorf("choosing a sample: %w", err)
 			}
 			at = binary.BigEndian.Uint64(b[:]) % c.Size
-			if raw, err := c.index.record(record.KindPublication, record.PublicationKey(at)); err != nil {
+			raw, err := c.index.record(record.KindPublication, record.PublicationKey(at))
+			if err != nil {
 				return nil, err
-			} else if raw != nil {
+			}
+			if raw != nil {
 				break
 			}
 		}
@@ -390,10 +403,14 @@ func (c *ledgerCopy) sampled(index uint64) (*sampled, error) {
 			return bad(err)
 		}
 	}
-	if operator, err := c.state.OperatorCertificate(index); err != nil {
+	operator, err := c.state.OperatorCertificate(index)
+	if err != nil {
 		return bad(err)
-	} else if operator != nil {
-		x.status, x.cause, x.since = operator.Status, operator.Cause, operator.Since.Time()
+	}
+	if operator != nil {
+		x.status = operator.Status
+		x.cause = operator.Cause
+		x.since = operator.Since.Time()
 		return x, nil
 	}
 	p, err := record.ReadPublication(c.index.record, index)
@@ -406,7 +423,9 @@ func (c *ledgerCopy) sampled(index uint64) (*sampled, error) {
 	}
 	for _, info := range k.Certificates {
 		if info.LogIndex == index {
-			x.status, x.cause, x.since = info.Status, info.Cause, info.Since.Time()
+			x.status = info.Status
+			x.cause = info.Cause
+			x.since = info.Since.Time()
 			return x, nil
 		}
 	}

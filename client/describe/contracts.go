@@ -72,8 +72,10 @@ func (n Names) appoint(op *ledger.Appoint) *Description {
 }
 
 func (n Names) callRight(op *ledger.CallRightChange) *Description {
+	name := op.Right.Contract
+	commands := strings.Join(op.Right.Commands, ", ")
 	var x *Description
-	switch name, commands := op.Right.Contract, strings.Join(op.Right.Commands, ", "); {
+	switch {
 	case op.Remove && commands == "":
 		x = offerable("remove a service key's right to call contract %s", name)
 	case op.Remove:

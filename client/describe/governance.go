@@ -1,7 +1,6 @@
 package describe
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -41,7 +40,9 @@ func (n Names) propose(op *ledger.Propose) *Description {
 		x.add("operation", "%s", part.Summary)
 		x.Details = append(x.Details, part.Details...)
 		x.Keys = append(x.Keys, part.Keys...)
-		x.Err = cmp.Or(x.Err, part.Err)
+		if x.Err == nil {
+			x.Err = part.Err
+		}
 	}
 	return x
 }

@@ -98,7 +98,8 @@ type Follower struct {
 
 // New returns a Follower. It contacts neither a node nor the sink.
 func New(cfg Config) *Follower {
-	cfg.Turn, cfg.Pause = cmp.Or(cfg.Turn, defaultTurn), cmp.Or(cfg.Pause, defaultPause)
+	cfg.Turn = cmp.Or(cfg.Turn, defaultTurn)
+	cfg.Pause = cmp.Or(cfg.Pause, defaultPause)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	return &Follower{cfg: cfg, reading: make(chan struct{}, 1), advanced: make(chan struct{})}
 }
@@ -149,8 +150,12 @@ func (f *Follower) RunUntil(ctx context.Context, fatal func(error) bool) error {
 // just submitted.
 func (f *Follower) Sync(ctx context.Context) error {
 	for r := (request{restart: true}); ; r.restart = false {
-		if got, err := f.step(ctx, r); err != nil || got.latest {
+		got, err := f.step(ctx, r)
+		if err != nil {
 			return err
+		}
+		if got.latest {
+			return nil
 		}
 	}
 }
@@ -182,8 +187,12 @@ type outcome struct {
 
 // step reads and stores one page, once no other goroutine is reading.
 func (f *Follower) step(ctx context.Context, r request) (outcome, error) {
-	if needed, err := f.acquire(ctx, r.enough); !needed {
+	needed, err := f.acquire(ctx, r.enough)
+	if err != nil {
 		return outcome{}, err
+	}
+	if !needed {
+		return outcome{}, nil
 	}
 	defer func() { <-f.reading }()
 	if r.restart && f.latest {
@@ -191,9 +200,12 @@ func (f *Follower) step(ctx context.Context, r request) (outcome, error) {
 	}
 	got, err := f.readPage(ctx, r)
 	if err != nil && !errors.Is(err, client.ErrNoNode) {
-		err = cmp.Or(f.checkAbandoned(ctx), err)
+		if abandoned := f.checkAbandoned(ctx); abandoned != nil {
+			err = abandoned
+		}
 	}
-	if f.latest = got.latest; ctx.Err() == nil { // A caller that gave up says nothing about the nodes.
+	f.latest = got.latest
+	if ctx.Err() == nil { // A caller that gave up says nothing about the nodes.
 		f.report(err)
 	}
 	return got, err
@@ -378,9 +390,9 @@ type funcSink struct {
 func (s *funcSink) Position(context.Context) (tlog.Checkpoint, error) { return s.at, nil }
 
 func (s *funcSink) Apply(_ context.Context, b *Batch) error {
-	err := s.apply(b)
-	if err == nil {
-		s.at = b.End
+	if err := s.apply(b); err != nil {
+		return err
 	}
-	return err
+	s.at = b.End
+	return nil
 }

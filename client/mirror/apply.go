@@ -206,17 +206,21 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 		record.CAKey = effects.Endorser
 	}
 	hash := ledger.Sum(p.Certificate)
-	err = errors.Join(tx.put(hashKey(keyCertificate, hash), record), tx.put(indexKey(keyIndex, e.Index), hash))
-	if err != nil {
+	if err := tx.put(hashKey(keyCertificate, hash), record); err != nil {
+		return err
+	}
+	if err := tx.put(indexKey(keyIndex, e.Index), hash); err != nil {
 		return err
 	}
 	if !record.isIdentity() {
 		return tx.expire(record.NotAfter, hashKey(keyCertificate, hash), indexKey(keyIndex, e.Index))
 	}
 	var d deviceRecord
-	if known, err := tx.loadDevice(*effects.Device, &d); err != nil {
+	known, err := tx.loadDevice(*effects.Device, &d)
+	if err != nil {
 		return err
-	} else if known {
+	}
+	if known {
 		tx.at.LastChange = e.Index // Its operator certificates depend on its identity certificates.
 	}
 	if _, rekey := e.Args.(*ledger.Rekey); rekey {
@@ -233,13 +237,18 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 func (tx *Tx) foreign(e *Entry, a *ledger.Foreign) error {
 	effects := &e.Op.Effects
 	origin := ledger.Encode(ledger.Effects{Owner: effects.Owner, Endorser: effects.Endorser})
-	if known, err := load(tx.batch, hashKey(keyDevice, a.Device()), new(deviceRecord)); err != nil {
+	known, err := load(tx.batch, hashKey(keyDevice, a.Device()), new(deviceRecord))
+	if err != nil {
 		return err
-	} else if known {
+	}
+	if known {
 		tx.at.LastChange = e.Index // Its operator certificates depend on it.
 	}
 	d := deviceRecord{Identities: []identityRecord{{publication{e.Index, origin}, a.Profile}}, Foreign: a.Vendor}
-	return errors.Join(tx.put(indexKey(keyActivation, e.Index), effects.Device), tx.putDevice(&d, effects))
+	if err := tx.put(indexKey(keyActivation, e.Index), effects.Device); err != nil {
+		return err
+	}
+	return tx.putDevice(&d, effects)
 }
 
 // lifecycleStep records a change of a device's holder or activation.
@@ -254,8 +263,9 @@ func (tx *Tx) lifecycleStep(e *Entry, step ledger.LifecycleStep) error {
 	}
 	switch a := step.(type) {
 	case *ledger.Activate:
-		d.Activation, d.Independent, d.Kept = e.Index, a.Frees(effects),
-			[]uint64{d.Identities[len(d.Identities)-1].Profile}
+		d.Activation = e.Index
+		d.Independent = a.Frees(effects)
+		d.Kept = []uint64{d.Identities[len(d.Identities)-1].Profile}
 		if err := tx.put(indexKey(keyActivation, e.Index), effects.Device); err != nil {
 			return err
 		}
@@ -263,7 +273,10 @@ func (tx *Tx) lifecycleStep(e *Entry, step ledger.LifecycleStep) error {
 		d.Activation = 0
 		d.Independent = false
 	}
-	return errors.Join(tx.putDevice(&d, effects), tx.noteIdentities(&d, e.Index))
+	if err := tx.putDevice(&d, effects); err != nil {
+		return err
+	}
+	return tx.noteIdentities(&d, e.Index)
 }
 
 // putDevice stores a device with the vendor and the holder that the effects name.
@@ -288,8 +301,12 @@ func (tx *Tx) setStatus(index uint64, to entryStatus) error {
 		return err
 	}
 	if !published {
-		if activation, err := load(tx.batch, indexKey(keyActivation, index), &hash); !activation {
-			return err // The mirror does not keep this entry, or no longer does.
+		activation, err := load(tx.batch, indexKey(keyActivation, index), &hash)
+		if err != nil {
+			return err
+		}
+		if !activation {
+			return nil // The mirror does not keep this entry, or no longer does.
 		}
 	}
 	if published && to.Status == ledger.Revoked {
@@ -306,15 +323,20 @@ func (tx *Tx) setStatus(index uint64, to entryStatus) error {
 		return err
 	}
 	if published {
-		return errors.Join(tx.noteChange(to.Cause, index),
-			tx.expireWith(hash, indexKey(keyStatus, index), indexKey(keyChange, to.Cause, index)))
+		if err := tx.noteChange(to.Cause, index); err != nil {
+			return err
+		}
+		return tx.expireWith(hash, indexKey(keyStatus, index), indexKey(keyChange, to.Cause, index))
 	}
 	var d deviceRecord
 	if err := loadNamed(tx.batch, hashKey(keyDevice, hash), &d); err != nil {
 		return err
 	}
 	d.Independent = d.Independent && to.Status != ledger.Revoked
-	return errors.Join(tx.put(hashKey(keyDevice, hash), &d), tx.noteIdentities(&d, to.Cause))
+	if err := tx.put(hashKey(keyDevice, hash), &d); err != nil {
+		return err
+	}
+	return tx.noteIdentities(&d, to.Cause)
 }
 
 // keepEarlierRevocation returns the status that a revocation leaves a certificate with. One that is revoked already
@@ -322,16 +344,23 @@ func (tx *Tx) setStatus(index uint64, to entryStatus) error {
 // reason, unless the new one is keyCompromise.
 func (tx *Tx) keepEarlierRevocation(hash ledger.Hash, to entryStatus) (entryStatus, error) {
 	var r certificateRecord
-	if found, err := load(tx.batch, hashKey(keyCertificate, hash), &r); !found {
+	found, err := load(tx.batch, hashKey(keyCertificate, hash), &r)
+	if err != nil {
 		return to, err
+	}
+	if !found {
+		return to, nil
 	}
 	recorded := entryStatus{Status: ledger.Good}
 	if _, err := load(tx.batch, indexKey(keyStatus, r.Publication.Index), &recorded); err != nil {
 		return to, err
 	}
 	earlier, err := applyBulkRevocations(tx.at.BulkRevocations, r.Publication, recorded)
-	if err != nil || earlier.Status != ledger.Revoked {
+	if err != nil {
 		return to, err
+	}
+	if earlier.Status != ledger.Revoked {
+		return to, nil
 	}
 	to.Since = earlier.Since
 	if to.Reason != ledger.KeyCompromise {

@@ -48,7 +48,10 @@ func Import(ctx context.Context, cfg Config, from io.Reader) (size uint64, err e
 	cfg.Dir = dir + ".new"
 	cfg.Rebuild = false
 	defer os.RemoveAll(cfg.Dir)
-	if err := errors.Join(os.RemoveAll(cfg.Dir), os.MkdirAll(cfg.Dir, 0o700)); err != nil {
+	if err := os.RemoveAll(cfg.Dir); err != nil {
+		return 0, err
+	}
+	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return 0, err
 	}
 	if err := extract(tar.NewReader(from), cfg.Dir); err != nil {
@@ -78,7 +81,8 @@ func extract(archive *tar.Reader, dir string) error {
 		header, err := archive.Next()
 		if err == io.EOF {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		name := header.Name

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"bytes"
-	"errors"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -22,22 +21,32 @@ const (
 // SetUntil is like Set, for a record about a certificate that expires at notAfter, in Unix seconds. The mirror deletes
 // the record once Retention has passed since then.
 func (tx *Tx) SetUntil(key, value []byte, notAfter int64) error {
-	return errors.Join(tx.Set(key, value), tx.expire(notAfter, hookKey(tx.hook, key)))
+	if err := tx.Set(key, value); err != nil {
+		return err
+	}
+	return tx.expire(notAfter, hookKey(tx.hook, key))
 }
 
 // expire schedules the deletion of records for Retention after notAfter.
-func (tx *Tx) expire(notAfter int64, keys ...[]byte) (err error) {
+func (tx *Tx) expire(notAfter int64, keys ...[]byte) error {
 	for _, key := range keys {
-		err = errors.Join(err, tx.batch.Set(append(indexKey(keyExpiry, uint64(max(notAfter, 0))), key...), nil, nil))
+		due := indexKey(keyExpiry, uint64(max(notAfter, 0)))
+		if err := tx.batch.Set(append(due, key...), nil, nil); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // expireWith schedules the deletion of records together with a certificate, unless that is an identity.
 func (tx *Tx) expireWith(hash ledger.Hash, keys ...[]byte) error {
 	var r certificateRecord
-	if found, err := load(tx.batch, hashKey(keyCertificate, hash), &r); !found || r.isIdentity() {
+	found, err := load(tx.batch, hashKey(keyCertificate, hash), &r)
+	if err != nil {
 		return err
+	}
+	if !found || r.isIdentity() {
+		return nil
 	}
 	return tx.expire(r.NotAfter, keys...)
 }
@@ -55,13 +64,19 @@ func (m *Mirror) prune(batch *pebble.Batch, asOf time.Time) error {
 	due := indexKey(keyExpiry, uint64(max(asOf.Add(-Retention).Unix(), 0)))
 	n := 0
 	for r, err := range scan(m.db, []byte{keyExpiry}, []byte{keyExpiry}) {
-		if err != nil || n == maxPruned {
-			return err // The next transaction continues.
+		if err != nil {
+			return err
+		}
+		if n == maxPruned {
+			return nil // The next transaction continues.
 		}
 		if bytes.Compare(r.Key, due) >= 0 {
 			break
 		}
-		if err := errors.Join(batch.Delete(r.Key[len(due):], nil), batch.Delete(r.Key, nil)); err != nil {
+		if err := batch.Delete(r.Key[len(due):], nil); err != nil {
+			return err
+		}
+		if err := batch.Delete(r.Key, nil); err != nil {
 			return err
 		}
 		n++

@@ -118,13 +118,20 @@ func OpenLight(cfg LightConfig) (*Light, error) {
 	if stored.PostQuantum || !k.position.PostQuantum {
 		k.position.Tree = stored.Tree
 	}
-	if data, err = os.ReadFile(filepath.Join(cfg.Dir, snapshotFile)); err == nil {
-		k.snapshot, err = verify.ReadSnapshot(cfg.Client, bytes.NewReader(data))
-	}
+	k.snapshot, err = l.readSnapshot()
 	if err != nil { // For example, the members or the kind of trust policy have changed.
 		cfg.Log.Info("fetching a whole snapshot, because the saved one is not usable", "error", err)
 	}
 	return l, nil
+}
+
+// readSnapshot reads and verifies the saved snapshot.
+func (l *Light) readSnapshot() (*verify.Snapshot, error) {
+	data, err := os.ReadFile(filepath.Join(l.cfg.Dir, snapshotFile))
+	if err != nil {
+		return nil, err
+	}
+	return verify.ReadSnapshot(l.cfg.Client, bytes.NewReader(data))
 }
 
 func newKnowledge(postQuantum bool) *knowledge {
@@ -206,7 +213,9 @@ func (l *Light) Run(ctx context.Context) {
 	for ; ctx.Err() == nil; l.cfg.Client.NextNode() {
 		turn, cancel := context.WithTimeout(ctx, nodeTurn)
 		for turn.Err() == nil {
-			err := errors.Join(l.update(ctx, 0), l.save(saveInterval))
+			updateErr := l.update(ctx, 0)
+			saveErr := l.save(saveInterval) // An earlier update may be unsaved, even if this one has failed.
+			err := errors.Join(updateErr, saveErr)
 			if ctx.Err() == nil {
 				l.report(err)
 			}
@@ -260,10 +269,12 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 		}
 		bulk = s.bulk
 		if last.Size > s.Size {
-			err = l.cfg.Client.Continues(ctx, last, next.Tree())
+			if err := l.cfg.Client.Continues(ctx, last, next.Tree()); err != nil {
+				return err
+			}
 		}
 		hash := next.QuorumRevocations
-		if err == nil && hash != nil && (len(s.bulk) == 0 || *hash != *s.statuses.QuorumRevocations) {
+		if hash != nil && (len(s.bulk) == 0 || *hash != *s.statuses.QuorumRevocations) {
 			bulk, err = l.fetchBulkRevocations(ctx, &next.Epoch, s.bulk)
 		}
 		return err
@@ -284,7 +295,8 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k.snapshot, k.bulk = next, bulk // A full disk must not hold a revocation back.
+	k.snapshot = next // A full disk must not hold a revocation back.
+	k.bulk = bulk
 	k.updated.Store(true)
 	return err
 }

@@ -96,7 +96,8 @@ func (l *Light) Find(ctx context.Context, p *Peer, now time.Time) (*Certificate,
 		}
 		w = l.await(ctx, p, connected)
 		k, s = l.current()
-		if newer, _ := l.evaluate(k, s, p.Hash, w); w.err == nil { // Otherwise the earlier refusal remains.
+		newer, _ := l.evaluate(k, s, p.Hash, w)
+		if w.err == nil { // Otherwise the earlier refusal remains.
 			c = newer
 		}
 	}
@@ -159,7 +160,7 @@ func (l *Light) await(ctx context.Context, p *Peer, connected bool) *watched {
 	x := l.pending[p.Hash]
 	l.mu.Unlock()
 	leave := func() {}
-	err := error(nil)
+	var err error
 	if x == nil && !connected {
 		if leave, err = l.slots.Occupy(ctx, p.Client, nil); err != nil {
 			return &watched{err: reason.New(reason.PeerLookupLimit, "%v", err)}
@@ -258,14 +259,21 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 		if (!settled || unconfirmed) && !all && err == nil && w.certificate != nil && w.certificate.Device != nil {
 			return false
 		}
-		if cause := cmp.Or(w.err, err); c == nil && (cause != nil || w.certificate != nil) {
-			cause = cmp.Or(cause, errors.New("too few members show its device"))
+		cause := w.err
+		if cause == nil {
+			cause = err
+		}
+		if c == nil && (cause != nil || w.certificate != nil) {
+			if cause == nil {
+				cause = errors.New("too few members show its device")
+			}
 			w.err = reason.New(reason.PeerLookupFailed, "%.200v", cause)
 		}
 		to := &w.under.admitted
 		from := &w.under.refused
 		if c == nil || !l.cfg.Admits(c) {
-			to, from, w.retry = from, to, time.Now().Add(refusalTime)
+			to, from = from, to
+			w.retry = time.Now().Add(refusalTime)
 		}
 		l.mu.Lock()
 		delete(from.young, x.hash)
@@ -298,7 +306,10 @@ func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lo
 			batch[i].result.err = r.Err
 		}
 	}
-	if err = cmp.Or(err, l.fetchNames(ctx, k, owners)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := l.fetchNames(ctx, k, owners); err != nil {
 		return err
 	}
 	for i, x := range batch {
@@ -351,10 +362,13 @@ func askDevices(
 			return err
 		}
 		attested := source.Attest(ctx, func(ctx context.Context) { err = a.fetch(ctx, source, ids) })
-		if err == nil && attested.Size >= size {
+		if err != nil {
+			return err
+		}
+		if attested.Size >= size {
 			a.by = attested.Witness
 		}
-		return err
+		return nil
 	})
 	return a
 }
@@ -373,11 +387,14 @@ func (a *deviceAnswer) fetch(ctx context.Context, source *client.Client, ids []l
 // addDevices adds an answer to the lookups. A node can leave entries out but cannot invent any, so the most complete
 // record wins. It is confirmed once f+1 members have shown the device.
 func (l *Light) addDevices(ctx context.Context, k *knowledge, batch []*lookup, a deviceAnswer) error {
+	if a.err != nil {
+		return a.err
+	}
 	var names []ledger.OrgID
 	for _, d := range a.devices {
 		names = append(names, d.Owner, d.Holder)
 	}
-	if err := cmp.Or(a.err, l.fetchNames(ctx, k, names)); err != nil {
+	if err := l.fetchNames(ctx, k, names); err != nil {
 		return err
 	}
 	for _, x := range batch {
@@ -470,10 +487,12 @@ func (r *recent) get(hash ledger.Hash) *watched {
 func (r *recent) put(hash ledger.Hash, w *watched) {
 	delete(r.old, hash)
 	if r.young == nil || r.weight >= r.limit {
-		r.young, r.old, r.weight = map[ledger.Hash]*watched{}, r.young, 0
+		r.old = r.young
+		r.young = map[ledger.Hash]*watched{}
+		r.weight = 0
 	}
 	r.young[hash] = w
-	r.weight = r.weight + 4
+	r.weight += 4
 	if w.device != nil {
 		r.weight += len(w.device.Identities)
 	}

@@ -116,7 +116,9 @@ func Open(cfg Config) (*Mirror, error) {
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err), m.db.Close())
 	}
-	m.state, m.asOf, m.classical = newState(m.db.NewSnapshot(), &m.at, nil), m.at.asOf(), !m.at.PostQuantum
+	m.state = newState(m.db.NewSnapshot(), &m.at, nil)
+	m.asOf = m.at.asOf()
+	m.classical = !m.at.PostQuantum
 	m.follower = follow.New(follow.Config{
 		Client:      cfg.Client,
 		Sink:        sink{m},
@@ -145,7 +147,8 @@ func (m *Mirror) load() error {
 	contents := strings.Join(parts, "; ")
 	kind := postQuantum(m.cfg.Client)
 	var stored progress
-	switch found, err := load(m.db, []byte{keyProgress}, &stored); {
+	found, err := load(m.db, []byte{keyProgress}, &stored)
+	switch {
 	case err != nil:
 		return err
 	case stored.Origin != "" && !m.cfg.Client.Trust().File().Covers(stored.Origin):
@@ -155,7 +158,8 @@ func (m *Mirror) load() error {
 			return err
 		}
 	case found && stored.Contents == contents && (stored.PostQuantum || !kind):
-		m.at, m.at.PostQuantum = stored, kind
+		m.at = stored
+		m.at.PostQuantum = kind
 		return nil
 	case found && stored.Contents != contents && !m.cfg.Rebuild:
 		return fmt.Errorf("it was built for %q, not for %q; name another directory", stored.Contents, contents)
@@ -262,8 +266,12 @@ func (m *Mirror) Lookup(hash ledger.Hash, now time.Time) (c *Certificate, err er
 func (m *Mirror) Once(name string, f func() error) error {
 	return m.Read(func(*State) error {
 		key := append([]byte{keyOnce}, name...)
-		if done, err := get(m.db, key); done != nil || err != nil {
+		done, err := get(m.db, key)
+		if err != nil {
 			return err
+		}
+		if done != nil {
+			return nil
 		}
 		if err := f(); err != nil {
 			return err
@@ -361,11 +369,10 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 			return fmt.Errorf("applying log entry %d: %w", event.LogIndex, err)
 		}
 	}
-	err = tx.put([]byte{keyProgress}, next)
-	if err == nil {
-		err = tx.batch.Commit(pebble.Sync)
+	if err := tx.put([]byte{keyProgress}, next); err != nil {
+		return fmt.Errorf("writing the mirror: %w", err)
 	}
-	if err != nil {
+	if err := tx.batch.Commit(pebble.Sync); err != nil {
 		return fmt.Errorf("writing the mirror: %w", err)
 	}
 	m.at = next

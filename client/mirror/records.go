@@ -197,10 +197,11 @@ func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	options.TargetFileSizes[0] = 16 << 20 // A lookup then meets few tables.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	db, err := pebble.Open(dir, options)
-	if err == nil {
-		_ = os.RemoveAll(filepath.Join(dir, exportsName)) // A crash may have left some. They only take space.
+	if err != nil {
+		return nil, err
 	}
-	return db, err
+	_ = os.RemoveAll(filepath.Join(dir, exportsName)) // A crash may have left some. They only take space.
+	return db, nil
 }
 
 // databaseLog passes Pebble's messages on.
@@ -215,7 +216,8 @@ func get(r pebble.Reader, key []byte) ([]byte, error) {
 	value, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	defer closer.Close()
@@ -225,8 +227,11 @@ func get(r pebble.Reader, key []byte) ([]byte, error) {
 // load decodes a value into v and reports whether the key is present.
 func load(r pebble.Reader, key []byte, v any) (bool, error) {
 	value, err := get(r, key)
-	if err != nil || value == nil {
+	if err != nil {
 		return false, err
+	}
+	if value == nil {
+		return false, nil
 	}
 	if err := cbor.Unmarshal(value, v); err != nil {
 		return false, fmt.Errorf("decoding the record %x: %w", key, err)
@@ -237,10 +242,13 @@ func load(r pebble.Reader, key []byte, v any) (bool, error) {
 // loadNamed is load for a record that another record names, and that must therefore be present.
 func loadNamed(r pebble.Reader, key []byte, v any) error {
 	found, err := load(r, key, v)
-	if err == nil && !found {
-		err = fmt.Errorf("the record %x is missing", key)
+	if err != nil {
+		return err
 	}
-	return err
+	if !found {
+		return fmt.Errorf("the record %x is missing", key)
+	}
+	return nil
 }
 
 // A Record is a key with its value. Both are valid only until the iteration continues.
@@ -277,10 +285,12 @@ func scanHook(r pebble.Reader, hook string, prefix []byte) iter.Seq2[Record, err
 	return func(yield func(Record, error) bool) {
 		first := hookKey(hook, prefix)
 		for record, err := range scan(r, first, first) {
-			if err == nil {
-				record.Key = record.Key[len(first)-len(prefix):]
+			if err != nil {
+				yield(Record{}, err)
+				return
 			}
-			if !yield(record, err) {
+			record.Key = record.Key[len(first)-len(prefix):]
+			if !yield(record, nil) {
 				return
 			}
 		}

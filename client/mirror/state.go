@@ -155,8 +155,12 @@ func (s *State) Lookup(hash ledger.Hash) (*Certificate, error) {
 
 func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 	var r certificateRecord
-	if found, err := load(s.snapshot, hashKey(keyCertificate, hash), &r); !found {
+	found, err := load(s.snapshot, hashKey(keyCertificate, hash), &r)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	var d deviceRecord
 	if r.Device != nil {
@@ -196,11 +200,14 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 		c.Profiles = []string{profileName(r.Profile)}
 	}
 	st, err := s.effectiveStatus(r.Publication)
-	if err == nil && r.Device != nil {
-		st, err = s.addDevice(c, d, st)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if r.Device != nil {
+		st, err = s.addDevice(c, d, st)
+		if err != nil {
+			return nil, err
+		}
 	}
 	c.Status = st.Status
 	if st.Status != ledger.Good && st.Since != 0 {
@@ -292,8 +299,11 @@ func (s *State) identity(d *deviceRecord) (entryStatus, error) {
 	out := entryStatus{Status: ledger.Revoked}
 	for _, p := range d.Identities {
 		st, err := s.effectiveStatus(p.publication)
-		if err != nil || st.Status == ledger.Suspended {
+		if err != nil {
 			return st, err
+		}
+		if st.Status == ledger.Suspended {
+			return st, nil
 		}
 		if st.Status == ledger.Good || out.Status == ledger.Revoked && st.Cause > out.Cause {
 			out = st
@@ -315,8 +325,11 @@ func (s *State) recorded(index uint64) (entryStatus, error) {
 // effectiveStatus returns a publication's status with bulk revocations applied.
 func (s *State) effectiveStatus(p publication) (entryStatus, error) {
 	st, err := s.recorded(p.Index)
-	if err != nil || s.statuses != nil {
+	if err != nil {
 		return st, err
+	}
+	if s.statuses != nil {
+		return st, nil
 	}
 	return applyBulkRevocations(s.bulk, p, st)
 }
@@ -357,11 +370,16 @@ func profileName(id uint64) string {
 func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 	return func(yield func(*Certificate, error) bool) {
 		for r, err := range scan(s.snapshot, []byte{keyChange}, indexKey(keyChange, from)) {
-			var c *Certificate
-			if err == nil {
-				c, err = s.readAt(r.Key[9:])
+			if err != nil {
+				yield(nil, err)
+				return
 			}
-			if (c != nil || err != nil) && (!yield(c, err) || err != nil) {
+			c, err := s.readAt(r.Key[9:])
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if c != nil && !yield(c, nil) {
 				return
 			}
 		}
@@ -374,12 +392,19 @@ func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 			}
 		}
 		for r, err := range scan(s.snapshot, []byte{keyIndex}, indexKey(keyIndex, first)) {
-			var c *Certificate
-			if err == nil {
-				c, err = s.readAt(r.Key[1:])
+			if err != nil {
+				yield(nil, err)
+				return
 			}
-			if (err != nil || c != nil && c.Status == ledger.Revoked && c.Cause >= from) &&
-				(!yield(c, err) || err != nil) {
+			c, err := s.readAt(r.Key[1:])
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if c == nil || c.Status != ledger.Revoked || c.Cause < from {
+				continue
+			}
+			if !yield(c, nil) {
 				return
 			}
 		}
@@ -389,8 +414,12 @@ func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 // readAt returns the certificate that was published at an encoded index, or nil if that entry publishes none.
 func (s *State) readAt(index []byte) (*Certificate, error) {
 	var hash ledger.Hash
-	if found, err := load(s.snapshot, indexKey(keyIndex, binary.BigEndian.Uint64(index)), &hash); !found {
+	found, err := load(s.snapshot, indexKey(keyIndex, binary.BigEndian.Uint64(index)), &hash)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	return s.read(hash)
 }

@@ -49,8 +49,11 @@ func (tx *Tx) noteUnpublished(e *Entry) error {
 	// From now on, the publication has the status.
 	key := unpublishedKey(*e.Op.Effects.Endorser, *e.Op.Effects.Owner, e.Certificate.Serial)
 	listed, err := get(tx.batch, key)
-	if err != nil || listed == nil {
+	if err != nil {
 		return err
+	}
+	if listed == nil {
+		return nil
 	}
 	tx.at.LastChange = e.Index
 	return tx.batch.Delete(key, nil)

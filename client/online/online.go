@@ -9,7 +9,6 @@ package online
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -199,11 +198,17 @@ func (c *Client) verify(ctx context.Context, der []byte) (*response, error) {
 		if a.Err != nil {
 			code, _ := reason.CodeOf(a.Err)
 			unknown = unknown || code == reason.UnknownCertificate
-			failure = cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
-		} else if r := a.Value; r.revoked || !c.nodes.Behind(r.asOf, c.cfg.Now()) {
+			if failure == nil {
+				failure = fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err)
+			}
+			continue
+		}
+		r := a.Value
+		if r.revoked || !c.nodes.Behind(r.asOf, c.cfg.Now()) {
 			best = r
 			break
-		} else if best == nil || r.asOf.After(best.asOf) {
+		}
+		if best == nil || r.asOf.After(best.asOf) {
 			best = r
 		}
 	}
@@ -279,13 +284,16 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 		return nil, err
 	}
 	status, err := verify.Status(trust, a.Status, pub.LogIndex)
-	if err == nil {
-		err = status.Describes(pub)
+	if err != nil {
+		return nil, err
+	}
+	if err := status.Describes(pub); err != nil {
+		return nil, err
 	}
 	// A revocation is permanent, so its proof needs no age check.
-	out.revoked = err == nil && status.Status == ledger.Revoked
-	if err != nil || out.revoked {
-		return out, err
+	if status.Status == ledger.Revoked {
+		out.revoked = true
+		return out, nil
 	}
 	if err := status.Fresh(c.cfg.Now(), c.cfg.MaxAge); err != nil {
 		return nil, err
@@ -323,21 +331,23 @@ func Ask(ctx context.Context, client *http.Client, node string, q Question) ([]b
 		return nil, nil, err
 	}
 	var raw []byte
-	err = errNotFound
 	if q.Channel != "" {
 		raw, err = post(ctx, client, node+"/ocsp/"+q.Channel, req.Raw)
 	}
-	if errors.Is(err, errNotFound) { // The responder may not know channels by name.
+	if q.Channel == "" || errors.Is(err, errNotFound) { // The responder may not know channels by name.
 		raw, err = post(ctx, client, node+"/ocsp", req.Raw)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	a, err := verify.ParseOCSP(raw, q.Certificate, q.Issuer)
-	if err == nil && !bytes.Equal(a.Nonce, nonce) {
-		err = reason.New(reason.BadOCSPAnswer, "the response's nonce does not match the request's")
+	if err != nil {
+		return raw, a, err
 	}
-	return raw, a, err
+	if !bytes.Equal(a.Nonce, nonce) {
+		return raw, a, reason.New(reason.BadOCSPAnswer, "the response's nonce does not match the request's")
+	}
+	return raw, a, nil
 }
 
 // errNotFound is the error for an HTTP 404 response.

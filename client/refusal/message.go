@@ -64,8 +64,12 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 	if x.line == nil {
 		return ""
 	}
-	line, org := x.line.Line, x.line.Organisation
-	x.usageOnce.Do(func() { x.lineUsage, x.orgUsage = x.usage(ctx, x.line.Key[:]), x.usage(ctx, line.Owner[:]) })
+	line := x.line.Line
+	org := x.line.Organisation
+	x.usageOnce.Do(func() {
+		x.lineUsage = x.usage(ctx, x.line.Key[:])
+		x.orgUsage = x.usage(ctx, line.Owner[:])
+	})
 	if x.lineUsage == nil || x.orgUsage == nil {
 		return ""
 	}

@@ -5,7 +5,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -72,8 +71,11 @@ func Round(ctx context.Context, main record.Reader, channel Channel, key ledger.
 func Needed(ctx context.Context, channel record.Reader, now time.Time) (map[uint64]*record.MainChunk, error) {
 	chunks := map[uint64]*record.MainChunk{}
 	for rec, err := range channel.Records(ctx, record.KindMainChunk, nil, nil) {
+		if err != nil {
+			return nil, fmt.Errorf("reading the imported status chunks: %w", err)
+		}
 		chunk := new(record.MainChunk)
-		if err := cmp.Or(err, ledger.Decode(rec.Value, chunk)); err != nil {
+		if err := ledger.Decode(rec.Value, chunk); err != nil {
 			return nil, fmt.Errorf("reading the imported status chunks: %w", err)
 		}
 		if len(rec.Key) == 8 && chunk.Needed(ledger.MillisOf(now)) {
@@ -90,11 +92,13 @@ func Import(
 	ctx context.Context, main, channel *client.Client, ders [][]byte, now time.Time, keys ...ledger.Signer,
 ) (done int, _ error) {
 	org, _, err := channel.Registry().KeyOwner(ctx, keys[0].KeyID())
-	if err == nil && main != nil {
-		err = followMembers(ctx, main, channel, keys[0], now, true)
-	}
 	if err != nil {
 		return 0, err
+	}
+	if main != nil {
+		if err := followMembers(ctx, main, channel, keys[0], now, true); err != nil {
+			return 0, err
+		}
 	}
 	for part := range slices.Chunk(ders, maxBodies) {
 		bodies, err := imports(ctx, main, org, part)
@@ -126,14 +130,19 @@ func imports(ctx context.Context, main *client.Client, org ledger.OrgID, ders []
 		a := ledger.Import{Organisation: org, Certificate: der}
 		if main != nil {
 			index, err := find(ctx, main, der)
-			if err == nil {
-				a.Receipt, err = main.Receipt(ctx, index)
-			}
-			if chunk := index / ledger.ChunkEntries; err == nil && statuses[chunk] == nil {
-				statuses[chunk], _, err = status(ctx, main, chunk)
-			}
 			if err != nil {
 				return nil, err
+			}
+			a.Receipt, err = main.Receipt(ctx, index)
+			if err != nil {
+				return nil, err
+			}
+			chunk := index / ledger.ChunkEntries
+			if statuses[chunk] == nil {
+				statuses[chunk], _, err = status(ctx, main, chunk)
+				if err != nil {
+					return nil, err
+				}
 			}
 		}
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpImport, a))
@@ -183,21 +192,33 @@ func followMembers(
 	var bodies [][]byte
 	var ours, theirs record.Channel
 	get := record.GetterOf(ctx, channel)
-	if _, err := get.Into(record.KindChannel, nil, &ours); err != nil || ours.MainSet == nil {
-		return cmp.Or(err, error(reason.New(reason.MainProof, "this channel has no main channel")))
-	}
-	if _, err := record.GetterOf(ctx, main).Into(record.KindChannel, nil, &theirs); err != nil ||
-		theirs.Channel != *ours.Main {
-		return cmp.Or(err, error(reason.New(reason.MainProof, "the node serves another consortium")))
-	}
-	known, err := get(record.KindMainSet, ours.MainSet[:])
-	if err != nil || (known != nil || !importing) && ledger.Sum(theirs.MemberSet) == *ours.MainSet {
+	if _, err := get.Into(record.KindChannel, nil, &ours); err != nil {
 		return err
+	}
+	if ours.MainSet == nil {
+		return reason.New(reason.MainProof, "this channel has no main channel")
+	}
+	if _, err := record.GetterOf(ctx, main).Into(record.KindChannel, nil, &theirs); err != nil {
+		return err
+	}
+	if theirs.Channel != *ours.Main {
+		return reason.New(reason.MainProof, "the node serves another consortium")
+	}
+
+	known, err := get(record.KindMainSet, ours.MainSet[:])
+	if err != nil {
+		return err
+	}
+	if (known != nil || !importing) && ledger.Sum(theirs.MemberSet) == *ours.MainSet {
+		return nil
 	}
 	var links []ledger.MemberSetLink
 	for rec, err := range main.Records(ctx, record.KindMemberSet, nil, nil) {
+		if err != nil {
+			return fmt.Errorf("reading the main channel's member sets: %w", err)
+		}
 		var set record.StoredMemberSet
-		if err := cmp.Or(err, ledger.Decode(rec.Value, &set)); err != nil {
+		if err := ledger.Decode(rec.Value, &set); err != nil {
 			return fmt.Errorf("reading the main channel's member sets: %w", err)
 		}
 		links = append(links, set.Link())
@@ -257,10 +278,11 @@ func submit(ctx context.Context, channel Channel, key ledger.Signer, now time.Ti
 		if len(good) == 0 {
 			continue
 		}
-		if signed, err = ledger.SignTx(tx, good, ledger.ForLedger, key); err == nil {
-			_, err = channel.Submit(ctx, signed.Encode())
-		}
+		signed, err = ledger.SignTx(tx, good, ledger.ForLedger, key)
 		if err != nil {
+			return err
+		}
+		if _, err := channel.Submit(ctx, signed.Encode()); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@
 package replay
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -171,8 +170,12 @@ func (j *replayer) refuses(
 // Otherwise the result is zero.
 func (j *replayer) findEndorser(ctx context.Context, signers []ledger.Hash, code reason.Code) (endorser, error) {
 	for _, id := range signers {
-		if v, err := j.registration(ctx, endorser{line: id}); v != nil || err != nil {
+		v, err := j.registration(ctx, endorser{line: id})
+		if err != nil {
 			return endorser{line: id}, err
+		}
+		if v != nil {
+			return endorser{line: id}, nil
 		}
 	}
 	if !byRule(code) {
@@ -206,7 +209,8 @@ func (b *blockInfo) readEpoch(e wire.Event) error {
 	if entry.Epoch == nil {
 		return reason.New(reason.AnswerNotTrusted, "log entry %d is not an epoch", e.LogIndex)
 	}
-	b.height, b.time = e.Epoch.Height, ledger.MillisOf(e.Epoch.Time)
+	b.height = e.Epoch.Height
+	b.time = ledger.MillisOf(e.Epoch.Time)
 	return nil
 }
 
@@ -252,7 +256,8 @@ func (j *replayer) why(ctx context.Context, der []byte, refused *wire.Refused) (
 	if err != nil {
 		return out, err
 	}
-	out.Height, out.Time = b.height, b.time.Time()
+	out.Height = b.height
+	out.Time = b.time.Time()
 	v, err := j.endorserOfRefused(ctx, refused)
 	if err != nil {
 		return out, err
@@ -310,7 +315,10 @@ func (j *replayer) block(ctx context.Context, index uint64) (out blockInfo, err 
 	err = follow.Read(ctx, j.client, index, func(got *follow.Batch) error {
 		for _, e := range got.Events {
 			if e.Epoch != nil {
-				return cmp.Or(out.readEpoch(e), follow.ErrStop)
+				if err := out.readEpoch(e); err != nil {
+					return err
+				}
+				return follow.ErrStop
 			}
 		}
 		return reason.New(reason.NotFound, "the node did not return the block that contains log entry %d", index)

@@ -122,7 +122,8 @@ func (t *trial) issuers(ctx context.Context, der []byte) (out []*ledger.Hash, er
 		if err := ledger.Decode(rec.Value, &ca); err != nil || len(rec.Key) != len(ledger.Hash{}) {
 			return nil, reason.New(reason.Malformed, "the node returned a malformed CA record: %v", err)
 		}
-		if id := ledger.Hash(rec.Key); bytes.Equal(ca.Name, cert.Issuer) {
+		if bytes.Equal(ca.Name, cert.Issuer) {
+			id := ledger.Hash(rec.Key)
 			out = append(out, &id)
 		}
 	}
@@ -203,7 +204,10 @@ func (t *trial) attempts(ctx context.Context, e wire.Event) (out []attempt, err 
 	switch {
 	case entry.Op != nil:
 		_, args, err := ledger.ParseBody(entry.Op.Body)
-		if p := ledger.PublicationOf(args); err == nil && p != nil && p.Profile != ledger.OperatorProfile {
+		if err != nil {
+			return nil, nil // A body that does not parse publishes nothing.
+		}
+		if p := ledger.PublicationOf(args); p != nil && p.Profile != ledger.OperatorProfile {
 			_, rekey := args.(*ledger.Rekey)
 			out = append(out, attempt{
 				logIndex: e.LogIndex,
@@ -316,8 +320,11 @@ func (t *trial) evaluate(ctx context.Context, a attempt) error {
 		return nil
 	}
 	v, err := t.registration(ctx, a.by)
-	if v == nil || err != nil {
+	if err != nil {
 		return err
+	}
+	if v == nil {
+		return nil
 	}
 	c, refusal := t.candidate(v, a.rekey, a.body.Profile, a.body.Certificate, a.blockInfo)
 	if refusal == nil && !a.code.OK() && !byRule(a.code) {
@@ -331,7 +338,8 @@ func (t *trial) evaluate(ctx context.Context, a attempt) error {
 	verdict, cost := t.Rule.Measure(c)
 	t.spent += time.Since(begun)
 	t.out.Validated++
-	t.out.MostWork, t.out.MostSize = max(t.out.MostWork, cost.Work), max(t.out.MostSize, cost.Size)
+	t.out.MostWork = max(t.out.MostWork, cost.Work)
+	t.out.MostSize = max(t.out.MostSize, cost.Size)
 	if !a.code.OK() {
 		// A rule refused the submission. Check whether all rules together would accept it now.
 		_, verdict, err = t.refuses(c, a.body.Profile, v.Line.Owner, a.height,

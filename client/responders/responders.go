@@ -120,10 +120,7 @@ func (cfg *Config) install(ctx context.Context, report *Report) {
 			ctx = standby
 		}
 		wg.Go(func() {
-			cert, err := offer(ctx, node, report.Certificates, i)
-			if err == nil {
-				err = confirm(ctx, node, cfg.CA, cert.DER)
-			}
+			cert, err := cfg.installOn(ctx, node, report.Certificates, i)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
@@ -136,14 +133,28 @@ func (cfg *Config) install(ctx context.Context, report *Report) {
 	wg.Wait()
 }
 
+// installOn offers the certificates to node number i, and checks that it answers with the one that it took.
+func (cfg *Config) installOn(
+	ctx context.Context, node *client.Client, certs []*Certificate, i int,
+) (*Certificate, error) {
+	cert, err := offer(ctx, node, certs, i)
+	if err != nil {
+		return nil, err
+	}
+	if err := confirm(ctx, node, cfg.CA, cert.DER); err != nil {
+		return nil, err
+	}
+	return cert, nil
+}
+
 // check refuses certificates with which clients would reject every response.
 func (cfg *Config) check(certs []*Certificate) error {
 	for _, c := range certs {
 		cert, err := x509.ParseCertificate(c.DER)
-		if err == nil {
-			err = ca.CheckIssued(cert, append([]*x509.Certificate{cfg.CA}, cfg.Parents...), cfg.Now())
-		}
 		if err != nil {
+			return fmt.Errorf("the responder certificate of %s: %w", c.Member, err)
+		}
+		if err := ca.CheckIssued(cert, append([]*x509.Certificate{cfg.CA}, cfg.Parents...), cfg.Now()); err != nil {
 			return fmt.Errorf("the responder certificate of %s: %w", c.Member, err)
 		}
 	}

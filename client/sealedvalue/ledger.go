@@ -103,10 +103,11 @@ func newEnvelope(ctx context.Context, l Ledger, h Header) (_ *envelope, err erro
 func fetch(ctx context.Context, l Ledger, ref Ref) (*envelope, error) {
 	var h Header
 	err := get(ctx, l, "value/"+ref.String(), &h)
-	if errors.Is(err, ledger.ErrNotFound) || err == nil && h.Delivered == 0 {
-		return nil, reason.New(reason.NotFound, "the sealed value %s has not been delivered", ref)
-	} else if err != nil {
+	if err != nil && !errors.Is(err, ledger.ErrNotFound) {
 		return nil, fmt.Errorf("reading the sealed value %s: %w", ref, err)
+	}
+	if err != nil || h.Delivered == 0 {
+		return nil, reason.New(reason.NotFound, "the sealed value %s has not been delivered", ref)
 	}
 	e, err := newEnvelope(ctx, l, h)
 	if err != nil {

@@ -114,7 +114,8 @@ func (c *Client) Seal(ctx context.Context, purpose string, content []byte, recip
 		r := Recipient{Organisation: name}
 		if err := get(ctx, c.Ledger, "current/"+name, &r.Key); errors.Is(err, ledger.ErrNotFound) {
 			return Ref{}, reason.New(reason.NoEncryptionKey, "%s has not published an encryption key", name)
-		} else if err != nil {
+		}
+		if err != nil {
 			return Ref{}, fmt.Errorf("reading the encryption key of %s: %w", name, err)
 		}
 		h.Recipients = append(h.Recipients, r)
@@ -171,14 +172,19 @@ func (c *Client) unwrap(ctx context.Context, ref Ref) (_ *envelope, secret []byt
 	failure := error(reason.New(reason.NotARecipient, "%s has no key that opens %s", c.Keys, ref))
 	for i, r := range e.Recipients {
 		key, err := c.Keys.Key(r.Key)
-		if err == nil {
-			if secret, err = e.unwrap(i, key); err == nil {
-				return e, secret, nil
-			}
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
 		}
-		if !errors.Is(err, fs.ErrNotExist) {
+		if err != nil {
 			failure = err
+			continue
 		}
+		secret, err = e.unwrap(i, key)
+		if err != nil {
+			failure = err
+			continue
+		}
+		return e, secret, nil
 	}
 	return nil, nil, failure
 }
