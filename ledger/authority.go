@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -58,5 +57,8 @@ func (a *CA) check() error {
 	case len(a.Namespaces) > MaxCANamespaces:
 		return fmt.Errorf("too many namespaces: %d", len(a.Namespaces))
 	}
-	return cmp.Or(a.Coverage.Check(a.Namespaces), a.Identifier.Check())
+	if err := a.Coverage.Check(a.Namespaces); err != nil {
+		return err
+	}
+	return a.Identifier.Check()
 }

@@ -72,7 +72,8 @@ func (m *Manifest) Message(bodies []Hash) []byte {
 
 // Sign sets the manifest's line key and signs the digests of the operations that follow it.
 func (m *Manifest) Sign(line Signer, bodies []Hash) (err error) {
-	m.LineKey, m.Alg = line.KeyID(), line.Alg()
+	m.LineKey = line.KeyID()
+	m.Alg = line.Alg()
 	m.Signature, err = line.SignCOSE(m.Message(bodies))
 	return err
 }

@@ -49,11 +49,11 @@ func (s *SignedHeader) Hash() Hash {
 // Decode decodes the header. It checks the length of the signature but does not verify it.
 func (s *SignedHeader) Decode() (*Header, error) {
 	h, err := ParseHeader(s.Header)
-	if err == nil && len(s.Signature) != ed25519.SignatureSize {
-		err = fmt.Errorf("invalid header signature size: %d bytes", len(s.Signature))
-	}
 	if err != nil {
 		return nil, err
+	}
+	if len(s.Signature) != ed25519.SignatureSize {
+		return nil, fmt.Errorf("invalid header signature size: %d bytes", len(s.Signature))
 	}
 	return h, nil
 }
@@ -156,13 +156,16 @@ func ParseBlock(raw []byte) (*Block, error) {
 	var work, weight uint64
 	for i := range w.Txs {
 		p, err := w.Txs[i].parse(ForLedger)
-		if err == nil && w.Txs[i].size() > MaxSubmission {
-			err = reason.New(reason.TooLarge, "submission of more than %d bytes", MaxSubmission)
-		}
 		if err != nil {
 			return nil, fmt.Errorf("transaction %d: %w", i, err)
 		}
-		b.Txs, work, weight = append(b.Txs, p), work+p.Tx.TotalWork(), weight+p.Weight()
+		if w.Txs[i].size() > MaxSubmission {
+			err := reason.New(reason.TooLarge, "submission of more than %d bytes", MaxSubmission)
+			return nil, fmt.Errorf("transaction %d: %w", i, err)
+		}
+		b.Txs = append(b.Txs, p)
+		work += p.Tx.TotalWork()
+		weight += p.Weight()
 	}
 	if weight > MaxBlockWeight {
 		return nil, reason.New(reason.TooLarge, "the block's weight is %d, at most %d", weight, MaxBlockWeight)
@@ -178,10 +181,13 @@ func ParseBlock(raw []byte) (*Block, error) {
 }
 
 func decodeBlock(raw []byte) (w blockWire, err error) {
-	if err = Decode(raw, &w); err == nil && w.Version != 1 {
-		err = fmt.Errorf("unsupported block version %d", w.Version)
+	if err := Decode(raw, &w); err != nil {
+		return w, err
 	}
-	return w, err
+	if w.Version != 1 {
+		return w, fmt.Errorf("unsupported block version %d", w.Version)
+	}
+	return w, nil
 }
 
 // BlockHeader returns the header of a block and the header's hash. It does not validate the rest of the block.

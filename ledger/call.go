@@ -155,15 +155,14 @@ func ParseCallFile(data []byte) (*CallFile, error) {
 		return nil, reason.New(reason.Malformed, "want a PEM block %s", callBlock)
 	}
 	f := new(CallFile)
-	err := Decode(block.Bytes, f)
-	if err == nil {
-		err = f.Call.Check()
-	}
-	if err == nil && f.Call.Signed == nil {
-		err = errors.New("the call has no nonce, expiry and submitter")
-	}
-	if err != nil {
+	if err := Decode(block.Bytes, f); err != nil {
 		return nil, reason.New(reason.Malformed, "%v", err)
+	}
+	if err := f.Call.Check(); err != nil {
+		return nil, reason.New(reason.Malformed, "%v", err)
+	}
+	if f.Call.Signed == nil {
+		return nil, reason.New(reason.Malformed, "the call has no nonce, expiry and submitter")
 	}
 	return f, nil
 }

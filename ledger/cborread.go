@@ -45,7 +45,7 @@ func (t *Tx) DecodeCanonical(data []byte) bool {
 		if len(r.Rest) > 0 && r.Rest[0] == key {
 			r.Expect(key)
 			value = r.Uint()
-			fields = fields + 1
+			fields++
 			r.Bad = r.Bad || value == 0
 		}
 		return value
@@ -117,7 +117,8 @@ func (w *submissionWire) DecodeCanonical(data []byte) bool {
 func (w *blockWire) read(r *fastcbor.Reader) {
 	w.Version = r.Uint()
 	r.Expect(fastcbor.Array | 2)
-	w.Header.Header, w.Header.Signature = r.Bytes(), r.Bytes()
+	w.Header.Header = r.Bytes()
+	w.Header.Signature = r.Bytes()
 	w.Txs = make([]submissionWire, r.ArrayLen(maxArray))
 	for i := range w.Txs {
 		w.Txs[i].read(r)

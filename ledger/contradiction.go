@@ -190,9 +190,10 @@ func (c *Contradiction) headers() (*allegedFact, error) {
 	var h [2]*Header
 	for i, raw := range [][]byte{c.First, c.Second} {
 		err := Decode(raw, &signed[i])
-		if err == nil {
-			h[i], err = signed[i].Decode()
+		if err != nil {
+			return nil, reason.New(reason.BadEvidence, "header %d: %v", i+1, err)
 		}
+		h[i], err = signed[i].Decode()
 		if err != nil {
 			return nil, reason.New(reason.BadEvidence, "header %d: %v", i+1, err)
 		}
@@ -225,9 +226,10 @@ func (c *Contradiction) votes() (*allegedFact, error) {
 	var v [2]*LogVote
 	for i, raw := range [][]byte{c.First, c.Second} {
 		err := Decode(raw, &signed[i])
-		if err == nil {
-			v[i], err = signed[i].Decode()
+		if err != nil {
+			return nil, reason.New(reason.BadEvidence, "vote %d: %v", i+1, err)
 		}
+		v[i], err = signed[i].Decode()
 		if err != nil {
 			return nil, reason.New(reason.BadEvidence, "vote %d: %v", i+1, err)
 		}

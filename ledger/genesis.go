@@ -105,7 +105,8 @@ func (f *GenesisConfig) bodies() ([][]byte, error) {
 	}
 	for _, l := range f.LineKeys {
 		k := l.LineKey
-		k.Owner, k.Alg = orgs[l.Owner], l.Signer.Alg()
+		k.Owner = orgs[l.Owner]
+		k.Alg = l.Signer.Alg()
 		if k.Rights&RightPublish != 0 && k.Coverage == ListedNamespaces {
 			k.Namespaces = owned[l.Owner]
 		}

@@ -109,16 +109,17 @@ func Walk(known Hash, links []MemberSetLink, verify Verifier) ([]*MemberSet, *re
 	if refusal != nil {
 		return nil, refusal
 	}
-	out, past := []*MemberSet{set}, NewMemberHistory(set)
+	out := []*MemberSet{set}
+	past := NewMemberHistory(set)
 	for _, l := range links[i+1:] {
 		next, refusal := ParseMemberSetStrict(l.Document)
-		if refusal == nil {
-			refusal = set.Step(known, next, past)
-		}
-		if refusal == nil {
-			refusal = set.SignedNext(next, l, verify)
-		}
 		if refusal != nil {
+			return nil, refusal
+		}
+		if refusal := set.Step(known, next, past); refusal != nil {
+			return nil, refusal
+		}
+		if refusal := set.SignedNext(next, l, verify); refusal != nil {
 			return nil, refusal
 		}
 		past.Add(next)
@@ -166,7 +167,9 @@ func (m *MemberSet) Step(hash Hash, next *MemberSet, past *MemberHistory) *reaso
 // Successor returns a deep copy of m with Number and Previous set for its successor. The caller then edits the copy.
 func (m *MemberSet) Successor() *MemberSet {
 	next := *m
-	next.Number, next.Previous, next.Members = m.Number+1, Sum(Encode(m)), slices.Clone(m.Members)
+	next.Number = m.Number + 1
+	next.Previous = Sum(Encode(m))
+	next.Members = slices.Clone(m.Members)
 	for i := range next.Members {
 		next.Members[i].Keys = maps.Clone(next.Members[i].Keys)
 	}

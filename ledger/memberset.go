@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -67,7 +66,10 @@ func ParseMemberSet(raw []byte) (*MemberSet, error) {
 	if err := Decode(raw, &m); err != nil {
 		return nil, err
 	}
-	return &m, cmp.Or(m.check(), m.checkAlgorithms(len(raw)))
+	if err := m.check(); err != nil {
+		return &m, err
+	}
+	return &m, m.checkAlgorithms(len(raw))
 }
 
 func (m *MemberSet) check() error {

@@ -80,10 +80,13 @@ func ParseStatusProof(raw []byte) (*tlog.Proof, *StatusExtra, error) {
 		return nil, nil, err
 	}
 	x, err := ParseStatusExtra(proof.Extra)
-	if err == nil && len(x.Chunk) != ChunkSize {
-		err = fmt.Errorf("a status chunk of %d bytes", len(x.Chunk))
+	if err != nil {
+		return nil, nil, err
 	}
-	return proof, x, err
+	if len(x.Chunk) != ChunkSize {
+		return nil, nil, fmt.Errorf("a status chunk of %d bytes", len(x.Chunk))
+	}
+	return proof, x, nil
 }
 
 // ParseStatusExtra decodes the extra data of a status proof.

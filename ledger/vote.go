@@ -271,7 +271,8 @@ type signedStatement struct {
 // a quorum of each set in quorums. A member whose block key differs between the sets may sign with either key and
 // counts in both, because it signs only once.
 func quorumOf(signed []signedStatement, code reason.Code, of, quorums []*MemberSet) error {
-	seen, members := map[Hash]bool{}, map[uint64]bool{} // members is keyed by member number
+	seen := map[Hash]bool{}
+	members := map[uint64]bool{} // by member number
 	for _, s := range signed {
 		if seen[s.key] {
 			return reason.New(code, "key %x signed twice", s.key[:8])

@@ -312,9 +312,9 @@ const (
 
 func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	kind := chi.URLParam(r, "kind")
-	prefix, err1 := hex.DecodeString(r.URL.Query().Get("prefix"))
-	after, err2 := hex.DecodeString(r.URL.Query().Get("after"))
-	if err1 != nil || err2 != nil || len(kind) != 1 || !record.Kind(kind[0]).Known() {
+	prefix, prefixErr := hex.DecodeString(r.URL.Query().Get("prefix"))
+	after, afterErr := hex.DecodeString(r.URL.Query().Get("after"))
+	if prefixErr != nil || afterErr != nil || len(kind) != 1 || !record.Kind(kind[0]).Known() {
 		return reason.New(reason.BadRequest,
 			"kind must be the letter of a record kind; prefix and after must be hexadecimal")
 	}
@@ -325,10 +325,10 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	size := 0
 	placed := false
 	for rec, err := range a.cfg.Reader.Records(r.Context(), record.Kind(kind[0]), prefix, after) {
-		if err == nil {
-			err = r.Context().Err()
-		}
 		if err != nil {
+			return err
+		}
+		if err := r.Context().Err(); err != nil {
 			return err
 		}
 		if len(out.Records) == maxRecords || size > maxRecordBytes {

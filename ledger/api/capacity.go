@@ -83,5 +83,6 @@ func (c *Capacity) LimitForwarding(submissions int) {
 		total := max(1, atMember*submissions/maxBodies)
 		return share.NewSlots(total, max(1, total/4)).WithEviction(evictAfter, slotWait).WithPace(forwardPace)
 	}
-	c.bodies, c.small = of(maxBodies), of(maxSmall)
+	c.bodies = of(maxBodies)
+	c.small = of(maxSmall)
 }

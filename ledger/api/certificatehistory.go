@@ -125,12 +125,19 @@ func (x historyReader) find(
 		return nil, err
 	}
 	out.Blocklisted = unproven.Blocklisted
-	if info, err := x.findOperator(out, sum); info != nil || err != nil {
-		return info, err
+	info, err = x.findOperator(out, sum)
+	if err != nil {
+		return nil, err
+	}
+	if info != nil {
+		return info, nil
 	}
 	k, err := record.ReadKeyOf(get, ledger.CertificateName{Key: key, Certificate: sum})
-	if err != nil || k == nil {
+	if err != nil {
 		return nil, err
+	}
+	if k == nil {
+		return nil, nil
 	}
 	if err := k.ApplyBulkRevocations(x.bulkRevocations); err != nil {
 		return nil, err

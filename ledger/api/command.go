@@ -40,7 +40,9 @@ func (a *api) prepareCommand(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	c.Nonce, c.Expires, c.Signature = make([]byte, 16), a.cfg.Now().Add(time.Hour).UTC().Truncate(time.Second), nil
+	c.Nonce = make([]byte, 16)
+	c.Expires = a.cfg.Now().Add(time.Hour).UTC().Truncate(time.Second)
+	c.Signature = nil
 	rand.Read(c.Nonce)
 	_, signer, err := a.commandOffer(r, c)
 	if err != nil {
@@ -165,7 +167,11 @@ func (a *api) commandCall(r *http.Request, c *wire.Command, channel ledger.Hash)
 		return &file.Call, nil
 	}
 	call := &ledger.Call{Contract: record.Name, Command: f.Name, Business: c.Business}
-	if call.Arguments, err = encodeArguments(contract.FieldsFromJSON(c.Arguments, f.Arguments)); err != nil {
+	arguments, err := contract.FieldsFromJSON(c.Arguments, f.Arguments)
+	if err != nil {
+		return nil, reason.New(reason.BadArguments, "%v", err)
+	}
+	if call.Arguments, err = encodeArguments(arguments); err != nil {
 		return nil, err
 	}
 	if err := call.Check(); err != nil {

@@ -68,7 +68,7 @@ func (a *api) keyHistory(
 		}
 		out.Entries = append(out.Entries, e)
 		out.Next = e.Write.Previous
-		size = size + len(e.Entry)
+		size += len(e.Entry)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (a *api) businessHistory(
 			return err
 		}
 		out.Entries = append(out.Entries, e)
-		size = size + len(e.Entry)
+		size += len(e.Entry)
 	}
 	return nil
 }
@@ -139,10 +139,10 @@ func (a *api) contractEvents(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	page, err := a.awaitEvents(r.Context(), f, c.Name, q.from, q.wait)
-	if err == nil {
-		err = f.extendDeadline(w)
-	}
 	if err != nil {
+		return err
+	}
+	if err := f.extendDeadline(w); err != nil {
 		return err
 	}
 	return writeJSON(w, page)
@@ -195,7 +195,7 @@ func (a *api) awaitEvents(
 			}
 			page.Calls = append(page.Calls, call)
 			page.Next = call.LogIndex + 1
-			size = size + len(call.Entry)
+			size += len(call.Entry)
 		}
 		if len(indexes) > 0 {
 			return page, nil

@@ -61,8 +61,8 @@ func contractDescription(channel string, c *record.Contract, d *contract.Declara
 		}))
 		prepare["requestBody"] = object{"required": true, "content": mediaSchema("application/json", command)}
 		call["requestBody"] = prepare["requestBody"]
-		paths["/commands/"+f.Name+"/prepare"], paths["/commands/"+f.Name] = object{"post": prepare},
-			object{"post": call}
+		paths["/commands/"+f.Name+"/prepare"] = object{"post": prepare}
+		paths["/commands/"+f.Name] = object{"post": call}
 	}
 	for _, f := range d.Queries {
 		result := recordSchema(object{"result": anything, "next": text})

@@ -71,11 +71,11 @@ func describeContract(c *record.Contract) wire.Contract {
 func (a *api) listContracts(w http.ResponseWriter, r *http.Request) error {
 	out := wire.ContractList{Contracts: []wire.Contract{}}
 	for rec, err := range a.cfg.Reader.Records(r.Context(), record.KindContract, nil, nil) {
-		var c record.Contract
-		if err == nil {
-			err = ledger.Decode(rec.Value, &c)
-		}
 		if err != nil {
+			return fmt.Errorf("listing contracts: %w", err)
+		}
+		var c record.Contract
+		if err := ledger.Decode(rec.Value, &c); err != nil {
 			return fmt.Errorf("listing contracts: %w", err)
 		}
 		out.Contracts = append(out.Contracts, describeContract(&c))
@@ -87,10 +87,13 @@ func (a *api) listContracts(w http.ResponseWriter, r *http.Request) error {
 func (a *api) deployed(r *http.Request) (*record.Contract, error) {
 	name := chi.URLParam(r, "contract")
 	c, err := record.ReadContract(record.GetterOf(r.Context(), a.cfg.Reader), name)
-	if err == nil && c == nil {
-		err = reason.New(reason.UnknownContract, "%.40q", name)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	if c == nil {
+		return nil, reason.New(reason.UnknownContract, "%.40q", name)
+	}
+	return c, nil
 }
 
 // declared returns the record and the declaration of the contract that a request names.
@@ -182,7 +185,11 @@ func (a *api) readQuery(w http.ResponseWriter, r *http.Request) (q contract.Quer
 			}
 		}
 		slices.Sort(words)
-		q.Arguments, err = encodeArguments(contract.ParseWords(words, f.Arguments))
+		arguments, err := contract.ParseWords(words, f.Arguments)
+		if err != nil {
+			return q, reason.New(reason.BadArguments, "%v", err)
+		}
+		q.Arguments, err = encodeArguments(arguments)
 		return q, err
 	}
 	if r.Header.Get("Content-Type") == mediaCBOR {
@@ -190,17 +197,20 @@ func (a *api) readQuery(w http.ResponseWriter, r *http.Request) (q contract.Quer
 		return q, err
 	}
 	text, err := body(w, r, maxJSONBody)
-	if err == nil {
-		q.Arguments, err = encodeArguments(contract.FieldsFromJSON(text, f.Arguments))
+	if err != nil {
+		return q, err
 	}
+	arguments, err := contract.FieldsFromJSON(text, f.Arguments)
+	if err != nil {
+		return q, reason.New(reason.BadArguments, "%v", err)
+	}
+	q.Arguments, err = encodeArguments(arguments)
 	return q, err
 }
 
-// encodeArguments encodes the result of a function that parses arguments.
-func encodeArguments(record map[string]any, err error) (encoded []byte, _ error) {
-	if err == nil {
-		encoded, err = contract.EncodeValue(record)
-	}
+// encodeArguments encodes the arguments of a command or a query, and checks their size.
+func encodeArguments(arguments map[string]any) ([]byte, error) {
+	encoded, err := contract.EncodeValue(arguments)
 	if err != nil {
 		return nil, reason.New(reason.BadArguments, "%v", err)
 	}
@@ -225,10 +235,13 @@ func pageLimit(values url.Values, name string) (int, error) {
 func (a *api) currentWrite(ctx context.Context, name, key string) (uint64, error) {
 	var v record.Value
 	found, err := record.GetterOf(ctx, a.cfg.Reader).Into(record.KindValue, record.ContractKey(name, []byte(key)), &v)
-	if err == nil && !found {
-		err = reason.New(reason.NotFound, "%s has no key %.128q", name, key)
+	if err != nil {
+		return 0, err
 	}
-	return v.LogIndex, err
+	if !found {
+		return 0, reason.New(reason.NotFound, "%s has no key %.128q", name, key)
+	}
+	return v.LogIndex, nil
 }
 
 func (a *api) value(w http.ResponseWriter, r *http.Request) error {

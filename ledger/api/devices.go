@@ -50,8 +50,11 @@ type deviceProver struct {
 func (x *deviceProver) device(id ledger.Hash) (wire.DeviceState, error) {
 	out := wire.DeviceState{Certificates: []wire.ProvedEntry{}}
 	k, err := keyOrDevice(record.GetterOf(x.ctx, x.reader), id)
-	if err != nil || k == nil {
+	if err != nil {
 		return out, err
+	}
+	if k == nil {
+		return out, nil
 	}
 	for _, c := range k.Certificates {
 		p, err := x.entry(c.LogIndex, true)
@@ -74,13 +77,19 @@ func (x *deviceProver) device(id ledger.Hash) (wire.DeviceState, error) {
 // keyOrDevice returns the key record with an id, the current one of the device with that hash, or the unproven one that
 // lists the certificate with that hash. It returns nil if there is none.
 func keyOrDevice(get record.Getter, id ledger.Hash) (*record.Key, error) {
-	if k, err := record.ReadKey(get, id); k != nil || err != nil {
-		return k, err
+	k, err := record.ReadKey(get, id)
+	if err != nil {
+		return nil, err
+	}
+	if k != nil {
+		return k, nil
 	}
 	var d record.Device
-	if found, err := get.Into(record.KindDevice, id[:], &d); err != nil {
+	found, err := get.Into(record.KindDevice, id[:], &d)
+	if err != nil {
 		return nil, err
-	} else if !found {
+	}
+	if !found {
 		return record.ReadUnprovenKeyOf(get, id)
 	}
 	p, err := record.ReadPublication(get, d.LogIndex)
@@ -115,8 +124,11 @@ func (x *deviceProver) entry(index uint64, withStatus bool) (*wire.ProvedEntry, 
 // histories.
 func (x historyReader) operatorCertificates(key ledger.Hash) ([]wire.PublicationHistory, error) {
 	k, err := record.ReadKey(record.GetterOf(x.ctx, x.reader), key)
-	if err != nil || k == nil {
+	if err != nil {
 		return nil, err
+	}
+	if k == nil {
+		return nil, nil
 	}
 	var out []wire.PublicationHistory
 	for _, index := range k.Issued {
@@ -137,12 +149,18 @@ func (x historyReader) operatorCertificates(key ledger.Hash) ([]wire.Publication
 func (x historyReader) findOperator(out *wire.CertificateHistory, der ledger.Hash) (*record.CertificateInfo, error) {
 	get := record.GetterOf(x.ctx, x.reader)
 	index, found, err := record.FindOperatorCertificate(get, der)
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
 	}
+	if !found {
+		return nil, nil
+	}
 	c, err := record.ReadOperatorCertificate(get, index, get.BulkRevocations)
-	if err != nil || c == nil {
+	if err != nil {
 		return nil, err
+	}
+	if c == nil {
+		return nil, nil
 	}
 	identity, err := record.ReadKey(get, c.Key)
 	if err != nil {

@@ -76,9 +76,11 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 	changes := maxHistoryChanges * maxHistories / max(len(indexes), maxHistories)
 	for _, index := range indexes {
 		c := wire.PublicationHistory{}
-		if c.Publication, err = x.prove(index); err == nil {
-			c.Course, err = x.statusHistory(index, logEnd, changes, c.Publication.Publication)
+		c.Publication, err = x.prove(index)
+		if err != nil {
+			return nil, err
 		}
+		c.Course, err = x.statusHistory(index, logEnd, changes, c.Publication.Publication)
 		if err != nil {
 			return nil, err
 		}
@@ -244,9 +246,12 @@ func (x historyReader) statusHistory(
 		return out, err
 	}
 	s, err := x.reader.Status(x.ctx, index)
+	if err != nil {
+		return out, err
+	}
 	out.Status = s.Status.String()
 	out.StatusProof = string(s.Proof)
-	return out, err
+	return out, nil
 }
 
 // lifecycle returns a device's newest lifecycle events, oldest first, and reports whether there are older ones.

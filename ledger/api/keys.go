@@ -85,8 +85,11 @@ func (x *keyReporter) report(out *wire.KeyReport, q wire.KeyQuery) error {
 	}
 	if q.Owner == "" {
 		k, err := record.ReadKey(x.get, key)
-		if err != nil || k == nil {
+		if err != nil {
 			return err
+		}
+		if k == nil {
+			return nil
 		}
 		return x.describe(out, k)
 	}

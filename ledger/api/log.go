@@ -98,10 +98,11 @@ func (a *api) tile(h http.Header, r *http.Request, t tlog.Tile) ([]byte, error) 
 		return a.cfg.Reader.Tile(r.Context(), t)
 	}
 	data, err := a.cfg.Bundles.CompressedBundle(r.Context(), t.Index)
-	if err == nil {
-		h.Set("Content-Encoding", "gzip")
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+	h.Set("Content-Encoding", "gzip")
+	return data, nil
 }
 
 // acceptsGzip reports whether a request lists gzip with a weight above zero (RFC 9110 section 12.5.3).

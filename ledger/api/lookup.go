@@ -133,8 +133,11 @@ func (a *api) findIndex(ctx context.Context, n ledger.CertificateName) (*uint64,
 		}
 	}
 	index, found, err := record.FindOperatorCertificate(get, n.Certificate)
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	return &index, nil
 }

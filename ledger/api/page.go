@@ -116,7 +116,7 @@ func (p *pages) build(ctx context.Context, from uint64, h ledger.Head, bare bool
 				return wire.Events{}, err
 			}
 			out.Events = append(out.Events, line)
-			size = size + len(e)
+			size += len(e)
 			out.Next++
 		}
 	}

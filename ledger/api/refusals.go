@@ -139,7 +139,8 @@ func (x historyReader) issuers(cert *profile.Certificate) ([]*ledger.Hash, error
 		if err := ledger.Decode(rec.Value, &ca); err != nil || len(rec.Key) != len(ledger.Hash{}) {
 			return nil, fmt.Errorf("the record of CA %x: %w", rec.Key, errors.Join(err, record.ErrBadRecord))
 		}
-		if id := ledger.Hash(rec.Key); bytes.Equal(ca.Name, cert.Issuer) {
+		if bytes.Equal(ca.Name, cert.Issuer) {
+			id := ledger.Hash(rec.Key)
 			out = append(out, &id)
 		}
 	}

@@ -70,7 +70,7 @@ func (m *Machine) followQuorum(again bool) ([]Output, error) {
 			return []Output{FetchBlock{Height: height, Header: hash}}, nil
 		}
 		path = append(path, b)
-		height = height - 1
+		height--
 		hash = b.Header.Previous
 	}
 }
@@ -90,10 +90,13 @@ func (m *Machine) replacePending(from int, path []*ledger.Block) ([]Output, erro
 		if errors.Is(err, ErrDeferred) {
 			return out, nil
 		}
-		if err != nil || m.diverged != nil {
-			return append(out, more...), err
-		}
 		out = append(out, more...)
+		if err != nil {
+			return out, err
+		}
+		if m.diverged != nil {
+			return out, nil
+		}
 		delete(m.fetcher.blocks, b.Hash)
 		if m.Head().Channel().Header != b.Hash {
 			return out, nil // the block was invalid

@@ -123,7 +123,8 @@ func (m *Machine) onPersisted(height uint64) {
 	m.persisting = false
 	if len(m.chain.pending) > 0 && m.chain.pending[0].Block.Header.Height <= height {
 		m.chain.finality = m.persists
-		if m.stuck.contested = 0; !m.stale { // A member that can order only its own junk must not prevent a seal.
+		m.stuck.contested = 0
+		if !m.stale { // A member that can order only its own junk must not prevent a seal.
 			m.stuck.stalled = 0
 		}
 	}

@@ -35,9 +35,11 @@ func (m *Machine) propose() []Output {
 			for _, c := range m.chain.finality.cosigners {
 				o.Final.Cosigners = append(o.Final.Cosigners, ledger.Cosignature{ID: uint64(c.ID), Bytes: c.Bytes})
 			}
-		} else if o.Certificate = m.seals.certificateOf(start, log); o.Certificate == nil &&
-			start != (ledger.Position{Header: start.Header}) {
-			continue
+		} else {
+			o.Certificate = m.seals.certificateOf(start, log)
+			if o.Certificate == nil && start != (ledger.Position{Header: start.Header}) {
+				continue
+			}
 		}
 		if !m.seals.collect(o, e) {
 			continue
@@ -84,12 +86,13 @@ func (m *Machine) processOpenings() (out []Output) {
 		p := m.proposals[log]
 		at := m.chain.stateIndex(p.Decoded.Start.Height, p.Decoded.Start.Header)
 		if at < 0 {
-			if m.verifier.plausible(p) {
+			c := p.Decoded.Certificate
+			switch {
+			case m.verifier.plausible(p):
 				m.moveToStart(p.Decoded.Start, log)
-			} else if c := p.Decoded.Certificate; c != nil && c.Opening == nil && c.Log == m.chain.log &&
-				m.verifier.validCertificate(c) {
+			case c != nil && c.Opening == nil && c.Log == m.chain.log && m.verifier.validCertificate(c):
 				m.certs.noteHint(c)
-			} else if c != nil && c.Opening != nil && c.Log > m.chain.log && m.verifier.validCertificate(c) {
+			case c != nil && c.Opening != nil && c.Log > m.chain.log && m.verifier.validCertificate(c):
 				m.moveToStart(c.Position(), c.Log) // an intermediate log started there
 			}
 			continue

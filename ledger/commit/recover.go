@@ -39,7 +39,11 @@ func (m *Machine) IncomingMembers() *ledger.MemberSet {
 		return nil
 	}
 	incoming, err := m.Head().Members()
-	if now, err2 := m.chain.final.Members(); err != nil || err2 != nil || now == incoming {
+	if err != nil {
+		return nil
+	}
+	now, err := m.chain.final.Members()
+	if err != nil || now == incoming {
 		return nil
 	}
 	return incoming

@@ -58,7 +58,8 @@ func (sp *sealPool) next() *ledger.Seal {
 	b := sp.chain.finalElectors().next
 	if logs := sp.wantsOf(false); len(logs) >= b.quorum {
 		if log := logs[b.quorum-1]; log >= sp.chain.log && log >= sp.memory.promises.Sealed {
-			seal.Log, seal.Position = log, sp.certs.highestPosition()
+			seal.Log = log
+			seal.Position = sp.certs.highestPosition()
 			return seal
 		}
 	}

@@ -171,6 +171,7 @@ func (m *Machine) addVotes(out *Sign, next *Promises, now ledger.Millis) {
 		return
 	}
 	if votes, promised := m.nextVotes(now); len(votes) > 0 {
-		out.Votes, next.Votes = votes, promised
+		out.Votes = votes
+		next.Votes = promised
 	}
 }

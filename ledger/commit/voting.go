@@ -134,7 +134,7 @@ func (m *Machine) nextVotes(now ledger.Millis) (votes []*ledger.LogVote, promise
 		case h.Height > highest && onChain == len(own):
 			votes = append(votes, m.chain.voteFor(b, key))
 			own = append(slices.Clip(own), Voted{Height: h.Height, Header: b.Hash})
-			onChain = onChain + 1
+			onChain++
 		}
 	}
 	return votes, own

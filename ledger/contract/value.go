@@ -56,9 +56,10 @@ func appendValue(b []byte, v any, depth int) (_ []byte, err error) {
 	case nil:
 		b = append(b, cborNull)
 	case bool:
-		b = append(b, cborFalse)
 		if v {
-			b[len(b)-1] = cborTrue
+			b = append(b, cborTrue)
+		} else {
+			b = append(b, cborFalse)
 		}
 	case int:
 		b = appendInt64(b, int64(v))

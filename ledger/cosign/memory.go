@@ -119,14 +119,16 @@ func Open(cfg Config) (*Signer, error) {
 	err = errors.New("this member has no cosigning key")
 	for _, key := range s.VKeys() { // the last signature may be by a key that has since been replaced
 		var m *Memory
-		if m, err = Parse(raw, cfg.Channel, cfg.Origin, key); err == nil {
-			s.Memory = *m
-			s.exists = true
-			if err := s.store(s.record(cfg.Channel)); err != nil {
-				return nil, errors.Join(fmt.Errorf("syncing the signer memory: %w", err), s.Close())
-			}
-			return s, nil
+		m, err = Parse(raw, cfg.Channel, cfg.Origin, key)
+		if err != nil {
+			continue
 		}
+		s.Memory = *m
+		s.exists = true
+		if err := s.store(s.record(cfg.Channel)); err != nil {
+			return nil, errors.Join(fmt.Errorf("syncing the signer memory: %w", err), s.Close())
+		}
+		return s, nil
 	}
 	return nil, fmt.Errorf("opening the signer memory %s: %w", cfg.Path, err)
 }

@@ -47,12 +47,11 @@ func newest(raw []byte) (*record, error) {
 	var err error
 	for at := 0; at < fileSize; at += copySize {
 		r, slotErr := recordIn(raw[at : at+copySize])
-		if slotErr == nil && slotOf(r.Sequence) != int64(at/slotSize*slotSize) {
-			slotErr = errors.New("a record is in the wrong slot")
-		}
 		switch {
 		case slotErr != nil:
 			err = errors.Join(err, slotErr)
+		case slotOf(r.Sequence) != int64(at/slotSize*slotSize):
+			err = errors.Join(err, errors.New("a record is in the wrong slot"))
 		case best != nil && best.Sequence == r.Sequence && !bytes.Equal(best.Sum, r.Sum):
 			return nil, errors.New("two different records have the same sequence number")
 		case best == nil || r.Sequence > best.Sequence:

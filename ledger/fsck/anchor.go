@@ -154,7 +154,9 @@ func (c *checker) checkLog() {
 	} // Otherwise these findings only result from a damaged file that has been reported.
 	c.folded = sound && c.want.by != "" && !c.chain.stopped && c.chain.st.Size() == c.want.size
 	ch := c.chain.st.Channel()
-	c.sum.Height, c.sum.Size, c.sum.Certificates = ch.Height, c.chain.st.Size(), c.chain.certificates
+	c.sum.Height = ch.Height
+	c.sum.Size = c.chain.st.Size()
+	c.sum.Certificates = c.chain.certificates
 	if c.chain.st.Size() > 0 {
 		c.sum.Root = c.chain.st.Root()
 	}
@@ -235,13 +237,15 @@ func (c *checker) checkMemory() {
 			continue
 		}
 		var m *cosign.Memory
-		if m, err = cosign.Parse(raw, c.channel, c.members.Origin, w.Key); err == nil {
-			c.memory = m.Last()
-			if n := cosign.DamagedSlots(raw); n > 0 {
-				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, and later writes will repair the file", n)
-			}
-			return
+		m, err = cosign.Parse(raw, c.channel, c.members.Origin, w.Key)
+		if err != nil {
+			continue
 		}
+		c.memory = m.Last()
+		if n := cosign.DamagedSlots(raw); n > 0 {
+			c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, and later writes will repair the file", n)
+		}
+		return
 	}
 	if err != nil {
 		c.differs(layout.Signer, "is invalid: %v", err)

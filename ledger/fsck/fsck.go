@@ -7,7 +7,6 @@
 package fsck
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -128,7 +127,10 @@ func check(cfg Config, facts state.Facts) ([]Finding, Summary, error) {
 		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)
 	}
 	defer unlock()
-	if err := cmp.Or(durablefs.CheckReadable(c.fs, cfg.Dir), c.list("")); err != nil {
+	if err := durablefs.CheckReadable(c.fs, cfg.Dir); err != nil {
+		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)
+	}
+	if err := c.list(""); err != nil {
 		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)
 	}
 	c.checkGenesis()
@@ -166,7 +168,10 @@ func (c *checker) lock() (unlock func(), err error) {
 		return nil, errors.Join(err, own.Close())
 	}
 	c.index = &index{lock: dir}
-	return func() { dir.Close(); own.Close() }, nil
+	return func() {
+		dir.Close()
+		own.Close()
+	}, nil
 }
 
 func (c *checker) path(name string) string { return path.Join(c.cfg.Dir, name) }
@@ -194,7 +199,9 @@ func (c *checker) list(dir string) error {
 		}
 		if !info.IsDir() {
 			c.files[name] = info.Size()
-		} else if err := c.list(name); err != nil {
+			continue
+		}
+		if err := c.list(name); err != nil {
 			return err
 		}
 	}
@@ -240,8 +247,11 @@ func (c *checker) trust(genesis []byte) error {
 	if err != nil {
 		return err
 	}
-	c.genesis, c.sum.Genesis = x.Entries, genesis
-	c.channel, c.members, c.policies = x.State.Channel().Channel, members, []*tlog.Policy{members.Policy(0)}
+	c.genesis = x.Entries
+	c.sum.Genesis = genesis
+	c.channel = x.State.Channel().Channel
+	c.members = members
+	c.policies = []*tlog.Policy{members.Policy(0)}
 	return nil
 }
 

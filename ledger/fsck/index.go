@@ -140,7 +140,8 @@ func verifyTable(fsys vfs.FS, name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.ValidateBlockChecksums(), r.Close())
+	err = r.ValidateBlockChecksums()
+	return errors.Join(err, r.Close())
 }
 
 // kinds has the display names of the record kinds.

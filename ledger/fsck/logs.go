@@ -1,7 +1,6 @@
 package fsck
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,11 +57,12 @@ func (c *checker) checkpoint(log uint64) *tlog.Verified {
 		return nil
 	}
 	v, err := c.verify(raw)
-	if err == nil && v.Log() != log {
-		err = fmt.Errorf("it belongs to log %d", v.Log())
-	}
 	if err != nil {
 		c.differs(name, "does not verify: %v", err)
+		return nil
+	}
+	if v.Log() != log {
+		c.differs(name, "does not verify: it belongs to log %d", v.Log())
 		return nil
 	}
 	return v

@@ -38,8 +38,9 @@ func (c *checker) memberSets() {
 	})
 	if err != nil {
 		c.reportIndexError(err)
+		return
 	}
-	if err != nil || len(links) == 0 {
+	if len(links) == 0 {
 		return
 	}
 	sets, refusal := ledger.Walk(ledger.Sum(ledger.Encode(c.members)), links, profile.VerifySPKI)
@@ -50,7 +51,8 @@ func (c *checker) memberSets() {
 	for _, m := range sets[1:] {
 		c.policies = append(c.policies, m.Policy(0))
 	}
-	c.sets, c.sum.Sets = sets, sets
+	c.sets = sets
+	c.sum.Sets = sets
 }
 
 // witnesses returns the cosigning keys of all current and former members.

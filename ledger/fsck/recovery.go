@@ -29,9 +29,11 @@ func (c *checker) checkOpened() {
 		return
 	}
 	m, blocks, err := layout.ParseOpened(raw)
-	switch {
-	case err != nil:
+	if err != nil {
 		c.differs(layout.Opened, "is invalid: %v", err)
+		return
+	}
+	switch {
 	case c.members != nil && m.Decoded.Channel != c.channel:
 		c.differs(layout.Opened, "belongs to another channel")
 		return
@@ -40,9 +42,7 @@ func (c *checker) checkOpened() {
 		c.chain.headers[m.Decoded.Start.Height] != m.Decoded.Start.Header:
 		c.startsElsewhere(m.Decoded)
 	}
-	if err == nil {
-		c.begun = m.Decoded.Log
-	}
+	c.begun = m.Decoded.Log
 	for _, b := range blocks {
 		if c.members != nil && !c.proposed(b.Header, b) {
 			c.differs(layout.Opened, "its block at height %d is not signed by a member's block key", b.Header.Height)

@@ -227,7 +227,8 @@ func (t *tree) compareRoots(want anchor) bool {
 	if t.lost {
 		return false
 	}
-	byEntries, byTiles := t.leaves.Root() == want.root, t.stored.Root() == want.root
+	byEntries := t.leaves.Root() == want.root
+	byTiles := t.stored.Root() == want.root
 	for _, d := range t.disagree {
 		bundle := t.name(bundleTile(d.number))
 		tile := t.name(tlog.Tile{Index: d.number, Width: tlog.TileWidth})

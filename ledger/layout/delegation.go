@@ -32,7 +32,8 @@ func DelegationOf(ca *x509.Certificate) string {
 
 // Encode returns the file's bytes.
 func (d Delegation) Encode() []byte {
-	d.Version, d.Sum = 1, d.sum()
+	d.Version = 1
+	d.Sum = d.sum()
 	return ledger.Encode(d)
 }
 

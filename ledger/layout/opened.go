@@ -25,7 +25,8 @@ type OpenedLog struct {
 
 // Encode returns the file's bytes.
 func (o OpenedLog) Encode() []byte {
-	o.Version, o.Sum = 1, o.sum()
+	o.Version = 1
+	o.Sum = o.sum()
 	return ledger.Encode(o)
 }
 

@@ -83,7 +83,9 @@ func (a *announcer) start() error {
 
 // round brings this member's announcement and the file up to date, and contacts each member.
 func (a *announcer) round() {
-	a.report(errors.Join(a.cfg.Network.Announce(), a.store()))
+	announceErr := a.cfg.Network.Announce()
+	storeErr := a.store() // The peers' announcements are stored even if this member cannot sign its own.
+	a.report(errors.Join(announceErr, storeErr))
 	for _, member := range a.roster.others() {
 		if a.sending[member] == nil {
 			a.sending[member] = new(sync.Mutex)
@@ -165,10 +167,11 @@ func (api *peerAPI) exchangeAddresses(w http.ResponseWriter, r *http.Request) {
 	}
 	defer leave()
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxAnnouncementBytes))
-	if err == nil {
-		err = api.peers.learnAddresses(raw)
-	}
 	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	if err := api.peers.learnAddresses(raw); err != nil {
 		refusePeer(w, err)
 		return
 	}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -168,14 +167,16 @@ func (d *doorkeeper) forAdmitted(h candidateHandler) http.HandlerFunc {
 			s, err = readStanding(r.Context(), d.cfg, d.store)
 			return err
 		})
-		if err == nil {
-			err = s.checkAdmitted(who.Key)
-		}
-		if err == nil && !who.Admitted {
-			err = ledger.ErrBusy // The network cannot dial this candidate before the next tick.
-		}
 		if err != nil {
 			refusePeer(w, err)
+			return
+		}
+		if err := s.checkAdmitted(who.Key); err != nil {
+			refusePeer(w, err)
+			return
+		}
+		if !who.Admitted {
+			refusePeer(w, ledger.ErrBusy) // The network cannot dial this candidate before the next tick.
 			return
 		}
 		h(w, r, s)
@@ -233,9 +234,12 @@ func (d *doorkeeper) awaitCandidate(ctx context.Context, name string, size uint6
 			d.cfg.Log.Info("cannot dial the candidate", "candidate", name, "err", err)
 			return reason.New(reason.Unconfirmed, cannotDial)
 		}
-		// Verifying the checkpoint would prove nothing, because a dishonest candidate can copy any.
-		if cp, _, malformed := tlog.ParseNote(note); cmp.Or(err, malformed) == nil && cp.Size >= size {
-			return nil
+		if err == nil {
+			// Verifying the checkpoint would prove nothing, because a dishonest candidate can copy any.
+			cp, _, err := tlog.ParseNote(note)
+			if err == nil && cp.Size >= size {
+				return nil
+			}
 		}
 		if !sleep(ctx, catchUpPause/4, nil) {
 			return reason.New(reason.Unconfirmed, isBehind)
@@ -246,19 +250,22 @@ func (d *doorkeeper) awaitCandidate(ctx context.Context, name string, size uint6
 // serveReady submits the candidate's own transaction, and answers once it is final. The ledger lets that key sign only
 // a valid ready operation.
 func (d *doorkeeper) serveReady(w http.ResponseWriter, r *http.Request, s *standing) {
-	var tx *ledger.Parsed
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReady))
-	if err == nil {
-		tx, err = d.intake.parseInTurn(r.Context(), raw)
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	tx, err := d.intake.parseInTurn(r.Context(), raw)
+	if err != nil {
+		refusePeer(w, err)
+		return
 	}
 	own := ledger.Sum(s.admission.Candidate.Keys[ledger.KeyBlock])
-	if err == nil && (len(tx.Tx.Signers) != 1 || tx.Tx.Signers[0] != own) {
-		err = reason.New(reason.NotAuthorised, "a candidate can submit only what its block key has signed")
+	if len(tx.Tx.Signers) != 1 || tx.Tx.Signers[0] != own {
+		refusePeer(w, reason.New(reason.NotAuthorised, "a candidate can submit only what its block key has signed"))
+		return
 	}
-	if err == nil {
-		_, err = d.intake.submit(r.Context(), raw)
-	}
-	if err != nil {
+	if _, err := d.intake.submit(r.Context(), raw); err != nil {
 		refusePeer(w, err)
 	}
 }

@@ -172,10 +172,11 @@ func (c *catchUp) nextPart(ctx context.Context, peer string) (done bool, err err
 		return false, err
 	}
 	src := &source{note: note}
-	if src.target, err = c.peers.verifyAhead(ctx, peer, note); err == nil {
-		err = c.peers.checkNotAbandoned(src.target.Checkpoint)
-	}
+	src.target, err = c.peers.verifyAhead(ctx, peer, note)
 	if err != nil {
+		return false, fmt.Errorf("verifying the peer's checkpoint: %w", err)
+	}
+	if err := c.peers.checkNotAbandoned(src.target.Checkpoint); err != nil {
 		return false, fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
 	if c.peers.doubts(peer, src.target.Checkpoint) {
@@ -187,27 +188,36 @@ func (c *catchUp) nextPart(ctx context.Context, peer string) (done bool, err err
 // catchPart fetches and applies the next part of src. It reports done if that was the last part.
 func (c *catchUp) catchPart(ctx context.Context, peer string, src *source) (done bool, err error) {
 	from, err := c.driver.finalState(ctx)
-	if err != nil || src.target.Size <= from.Size() {
+	if err != nil {
 		return true, err
+	}
+	if src.target.Size <= from.Size() {
+		return true, nil
 	}
 	soon, cancel := context.WithTimeout(ctx, partTime)
 	defer cancel()
 	// On a slow link, shorten the part so that it arrives before the timeout.
-	src.tiles, src.until = peerTiles{soon, c.peers, peer}, time.Now().Add(partTime/2)
+	src.tiles = peerTiles{soon, c.peers, peer}
+	src.until = time.Now().Add(partTime / 2)
 	p, err := src.next(from, c.cfg.Part)
 	if err != nil {
 		return false, err
 	}
 	err = c.loop.run(ctx, func() error { return c.driver.adopt(src, p) })
 	if known, ok := errors.AsType[*partialError](err); ok && known.entries > 0 {
-		if p, err = src.upTo(p, known.entries); err == nil {
-			err = c.loop.run(ctx, func() error { return c.driver.adopt(src, p) })
+		p, err = src.upTo(p, known.entries)
+		if err != nil {
+			return false, err
 		}
+		err = c.loop.run(ctx, func() error { return c.driver.adopt(src, p) })
 	}
 	if errors.Is(err, state.ErrNewerProtocol) {
 		c.tooOld.Store(true)
 	}
-	return err == nil && p.from.Size()+uint64(len(p.entries)) == src.target.Size, err
+	if err != nil {
+		return false, err
+	}
+	return p.from.Size()+uint64(len(p.entries)) == src.target.Size, nil
 }
 
 // peerTiles reads tiles from a peer.
@@ -238,8 +248,11 @@ func (c *catchUp) awaitAdmission(ctx context.Context) {
 // leader proposes at most ledger.MaxPending blocks above its own final height, so the other members must be ahead.
 func (c *catchUp) ifBehind(ctx context.Context) error {
 	seen, err := onLoop(ctx, c.loop, func() (observation, error) { return c.driver.observe(), nil })
-	if err != nil || seen.pending <= 2*ledger.MaxPending {
+	if err != nil {
 		return err
+	}
+	if seen.pending <= 2*ledger.MaxPending {
+		return nil
 	}
 	return c.until(ctx, func() bool { return c.driver.lastFinal().Height > seen.finalHeight })
 }

@@ -125,7 +125,10 @@ func checkPlatform(intBits int) error {
 
 // check returns why no node can run with this build and configuration, or nil.
 func (cfg *Config) check() error {
-	return cmp.Or(checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)), cfg.Engines.Check())
+	if err := checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)); err != nil {
+		return err
+	}
+	return cfg.Engines.Check()
 }
 
 // moreKeys returns the result of MoreKeys, if that is set.

@@ -16,14 +16,23 @@ import (
 // the node processes all evidence again. It runs on the loop, once per tick, and works in a goroutine of its own.
 func (e *evidence) process() {
 	e.tasks.startAlone(&e.processing, func() {
-		names, err := e.files()
-		if err == nil {
-			err = errors.Join(e.warnAll(e.tasks.ctx, names), e.completeAll(e.tasks.ctx, names))
-		}
+		err := e.processFiles(e.tasks.ctx)
 		if err != nil && e.tasks.ctx.Err() == nil {
 			e.cfg.Log.Warn("processing evidence", "err", err)
 		}
 	})
+}
+
+// processFiles does the work of process.
+func (e *evidence) processFiles(ctx context.Context) error {
+	names, err := e.files()
+	if err != nil {
+		return err
+	}
+	// The two jobs are independent, so a failure to warn the peers must not leave evidence incomplete.
+	warnErr := e.warnAll(ctx, names)
+	completeErr := e.completeAll(ctx, names)
+	return errors.Join(warnErr, completeErr)
 }
 
 // warnAgain is the interval at which a proof is resent to a member. The member may have been wiped since, or may not
@@ -95,11 +104,16 @@ func (e *evidence) completeOne(ctx context.Context, name string) (done bool, err
 		return true, nil // The file is not a cosignature.
 	}
 	c, err := e.contradict(ctx, cp, sigs[0])
-	if c == nil || err != nil {
+	if err != nil {
 		return false, err
 	}
-	err = e.loop.run(ctx, func() error { return e.keepContradiction(c) })
-	return err == nil, err
+	if c == nil {
+		return false, nil
+	}
+	if err := e.loop.run(ctx, func() error { return e.keepContradiction(c) }); err != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 // contradict builds a contradiction from a member's cosignature on cp, which is not a checkpoint of this log, and the

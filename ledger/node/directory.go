@@ -60,11 +60,14 @@ func openDirectory(cfg *Config) (*final.Store, *state.State, *layout.Final, erro
 		return nil, nil, nil, err
 	}
 	store, st, f, err := final.Open(final.Config{FS: cfg.FS, Dir: cfg.Dir, Log: cfg.Log})
-	if err == nil && st.Channel().Channel != x.State.Channel().Channel {
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if st.Channel().Channel != x.State.Channel().Channel {
 		err = errors.New("the directory and the genesis block belong to different channels")
 		return nil, nil, nil, errors.Join(err, store.Close())
 	}
-	return store, st, f, err
+	return store, st, f, nil
 }
 
 func executeGenesis(raw []byte) (*state.Executed, error) {

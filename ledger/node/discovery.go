@@ -17,20 +17,20 @@ import (
 // that case it fetches the intermediate sets from the peer. Each must be signed by a quorum of the previous one.
 func (p *peers) verifyAhead(ctx context.Context, peer string, note []byte) (*tlog.Verified, error) {
 	s := p.roster.sets.Load()
-	v, err := final.VerifyBy(s.set, note)
-	if err == nil {
+	v, unverified := final.VerifyBy(s.set, note)
+	if unverified == nil {
 		return v, nil
 	}
-	if v, again := final.VerifyBy(s.final, note); again == nil {
+	if v, err := final.VerifyBy(s.final, note); err == nil {
 		return v, nil
 	}
-	raw, err2 := p.do(ctx, "GET", peer, setsFrom(s.set), nil, ledger.MaxMemberChain)
-	if err2 != nil {
-		return nil, errors.Join(err, err2)
+	raw, err := p.do(ctx, "GET", peer, setsFrom(s.set), nil, ledger.MaxMemberChain)
+	if err != nil {
+		return nil, errors.Join(unverified, err)
 	}
-	chain, err2 := ledger.ParseMemberChain(raw)
-	if err2 != nil {
-		return nil, errors.Join(err, err2)
+	chain, err := ledger.ParseMemberChain(raw)
+	if err != nil {
+		return nil, errors.Join(unverified, err)
 	}
 	return verifyThrough(s.set, chain.Links, note)
 }
@@ -145,8 +145,10 @@ func (p *peers) confirmMemberSet(ctx context.Context, sets []*ledger.MemberSet) 
 			continue
 		}
 		theirs, err := p.setsAfter(ctx, m.Name, known)
-		if err == nil &&
-			slices.ContainsFunc(theirs, func(x *ledger.MemberSet) bool { return ledger.Sum(ledger.Encode(x)) == id }) {
+		if err != nil {
+			continue
+		}
+		if slices.ContainsFunc(theirs, func(x *ledger.MemberSet) bool { return ledger.Sum(ledger.Encode(x)) == id }) {
 			shown++
 		}
 	}
@@ -249,10 +251,10 @@ func (p *peers) fetchHead(ctx context.Context, peer string) error {
 		return err
 	}
 	v, err := p.verifyAhead(ctx, peer, note)
-	if err == nil {
-		err = p.checkNotAbandoned(v.Checkpoint)
-	}
 	if err != nil {
+		return fmt.Errorf("verifying the peer's checkpoint: %w", err)
+	}
+	if err := p.checkNotAbandoned(v.Checkpoint); err != nil {
 		return fmt.Errorf("verifying the peer's checkpoint: %w", err)
 	}
 	p.doubts(peer, v.Checkpoint)

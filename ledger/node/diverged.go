@@ -39,22 +39,34 @@ func (d *driver) markDiverged(why error) error {
 // compares the signer memory with the log.
 func (d *driver) divergence(st *state.State, f *layout.Final) (why, err error) {
 	name := path.Join(d.cfg.Dir, layout.Diverged)
-	if there, err := durablefs.Exists(d.cfg.FS, name); err != nil {
+	there, err := durablefs.Exists(d.cfg.FS, name)
+	if err != nil {
 		return nil, err
-	} else if there {
+	}
+	if there {
 		raw, err := durablefs.Read(d.cfg.FS, name, layout.MaxDiverged)
-		return errors.New(string(raw)), err
+		if err != nil {
+			return nil, err
+		}
+		return errors.New(string(raw)), nil
 	}
 	m := d.signer.Last()
 	if m == nil || m.Size >= f.Size {
 		return nil, nil
 	}
-	if over, err := d.store.Replaced(*m, st); over || err != nil {
+	over, err := d.store.Replaced(*m, st)
+	if err != nil {
 		return nil, err
 	}
+	if over {
+		return nil, nil
+	}
 	root, err := tlog.TreeRoot(d.store.Tiles(), m.Size)
-	if err == nil && root != m.Root {
+	if err != nil {
+		return nil, err
+	}
+	if root != m.Root {
 		why = fmt.Errorf("this member's signed root at size %d differs from the root of its own log", m.Size)
 	}
-	return why, err
+	return why, nil
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -174,11 +173,19 @@ func (d *driver) perform(o commit.Output) (commit.Input, error) {
 	return nil, fmt.Errorf("no way to perform %T", o)
 }
 
+// tickGuard performs the periodic work of the guard. An error stops the node.
+func (d *driver) tickGuard() error {
+	if err := d.guard.noticeRetry(); err != nil {
+		return err
+	}
+	return d.guard.forwardStatements(d.machine.Final())
+}
+
 // onTick performs the periodic work of the machine and the guard.
 func (d *driver) onTick() {
 	d.resampling = false
 	if d.failure.cause() == nil {
-		if err := errors.Join(d.guard.noticeRetry(), d.guard.forwardStatements(d.machine.Final())); err != nil {
+		if err := d.tickGuard(); err != nil {
 			d.cfg.Log.Error("the node has failed and is stopping", "err", d.failure.fail(err))
 		}
 	}
@@ -238,7 +245,8 @@ func (d *driver) pollIfStuck() {
 		d.exchange.poll()
 	}
 	if waiting != d.stuckAt {
-		d.stuckAt, d.stuck = waiting, d.cfg.Now()
+		d.stuckAt = waiting
+		d.stuck = d.cfg.Now()
 	}
 }
 
@@ -283,7 +291,8 @@ func (d *driver) updateTip() {
 // logTimeAhead returns how far the newest block's time is ahead of this node's clock, or 0 if that is within
 // ledger.MaxTimeAhead. Block times never decrease, so setting the clock back by an hour stops new blocks for an hour.
 func (d *driver) logTimeAhead() time.Duration {
-	head, now := d.machine.Head().Channel().Time, ledger.MillisOf(d.cfg.Now())
+	head := d.machine.Head().Channel().Time
+	now := ledger.MillisOf(d.cfg.Now())
 	if head+1 <= now+ledger.MaxTimeAhead {
 		return 0
 	}
@@ -299,7 +308,13 @@ func (d *driver) mayPropose(log uint64, prev order.Ref, view uint64) error {
 	if d.machine.Ordered() || d.machine.Pending() >= ledger.MaxPending || d.logTimeAhead() > 0 {
 		return errNotNow
 	}
-	if err := cmp.Or(d.failure.cause(), d.machine.Outdated(), d.machine.Divergence()); err != nil {
+	if err := d.failure.cause(); err != nil {
+		return err
+	}
+	if err := d.machine.Outdated(); err != nil {
+		return err
+	}
+	if err := d.machine.Divergence(); err != nil {
 		return err
 	}
 	ch := d.machine.Head().Channel()
@@ -325,7 +340,8 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 		if err != nil {
 			return fmt.Errorf("the stored checkpoint: %w", err)
 		}
-		if reached = cp.Size == f.Size; reached { // otherwise the member set that cosigned it may not be known yet
+		reached = cp.Size == f.Size
+		if reached { // otherwise the member set that cosigned it may not be known yet
 			if _, err := final.Verify(f.Checkpoint, st); err != nil {
 				return fmt.Errorf("the stored checkpoint: %w", err)
 			}

@@ -22,8 +22,11 @@ func applyBuildTags(cfg Config) Config {
 	cfg.dial = func(log uint64, dial dialFunc) dialFunc {
 		return func(ctx context.Context, member string) (net.Conn, error) {
 			conn, err := dial(ctx, member)
-			if err != nil || log > 0 {
-				return conn, err
+			if err != nil {
+				return nil, err
+			}
+			if log > 0 {
+				return conn, nil
 			}
 			return leader.To(member, conn), nil
 		}

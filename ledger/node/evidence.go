@@ -67,8 +67,12 @@ const maxEvidence = 256
 func (e *evidence) keepFile(against, about string, data []byte) (kept bool, err error) {
 	dir := path.Join(e.cfg.Dir, layout.Evidence)
 	name := against + "-" + about
-	if there, err := durablefs.Exists(e.cfg.FS, path.Join(dir, name)); there || err != nil {
+	exists, err := durablefs.Exists(e.cfg.FS, path.Join(dir, name))
+	if err != nil {
 		return false, err
+	}
+	if exists {
+		return false, nil
 	}
 	if err := durablefs.MkdirAll(e.cfg.FS, e.cfg.Dir, dir); err != nil {
 		return false, err
@@ -111,8 +115,11 @@ func (e *evidence) keepContradiction(c *ledger.Contradiction) error {
 func (e *evidence) files() ([]string, error) {
 	dir := path.Join(e.cfg.Dir, layout.Evidence)
 	there, err := durablefs.Exists(e.cfg.FS, dir)
-	if err != nil || !there {
+	if err != nil {
 		return nil, err
+	}
+	if !there {
+		return nil, nil
 	}
 	names, err := e.cfg.FS.List(dir)
 	if err != nil {

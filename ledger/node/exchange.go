@@ -124,7 +124,8 @@ func (x *exchange) open(set *ledger.MemberSet, incoming bool) {
 			continue
 		}
 		b := &outbox{incoming: incoming}
-		b.notes.wake, b.votes.wake = make(chan struct{}, 1), make(chan struct{}, 1)
+		b.notes.wake = make(chan struct{}, 1)
+		b.votes.wake = make(chan struct{}, 1)
 		if x.own != nil {
 			b.notes.Notes = [][]byte{x.own}
 			b.notes.poke()

@@ -89,7 +89,8 @@ func (g *generations[V]) put(k ledger.Hash, v V, size int) {
 			}
 		}
 		clear(g.old) // reuse the map, which has already grown to full size
-		g.new, g.old, g.taken = g.old, g.new, 0
+		g.new, g.old = g.old, g.new
+		g.taken = 0
 	}
 	g.new[k] = v
 	g.taken += size

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,7 +153,9 @@ func (d *driver) adopt(src *source, p *part) error {
 	if memory != nil && memory.Size <= last.Size() && !signedOn(*memory, p.from, blocks) {
 		d.machine.Diverge(fmt.Errorf("this member's signed root at size %d differs from the one that a quorum cosigned",
 			memory.Size))
-		return errors.Join(d.machine.Divergence(), d.step(d.tick()))
+		why := d.machine.Divergence()
+		err := d.step(d.tick()) // The tick makes the machine record the divergence.
+		return errors.Join(why, err)
 	}
 	if last.Size() == src.target.Size {
 		// The members may have changed since the checkpoint was first verified. Verify it against the new state too,
@@ -219,7 +220,10 @@ func (d *driver) answerRecorded() {
 
 // publish makes a new checkpoint visible to readers.
 func (d *driver) publish(note []byte, st *state.State) error {
-	return cmp.Or(d.store.Publish(note, st), d.failure.cause())
+	if err := d.store.Publish(note, st); err != nil {
+		return err
+	}
+	return d.failure.cause()
 }
 
 // flushCheckpoints writes each new checkpoint to its file until ctx ends. It runs beside the loop, because no block

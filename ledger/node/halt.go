@@ -59,11 +59,14 @@ type attempts struct {
 
 // write overwrites the file. Without sync, the content survives the process but perhaps not the machine.
 func (a *attempts) write(x layout.Attempt, sync bool) error {
-	_, err := a.file.WriteAt(x.Encode(), 0)
-	if err == nil && sync {
-		a.synced, err = true, a.file.Sync()
+	if _, err := a.file.WriteAt(x.Encode(), 0); err != nil {
+		return fmt.Errorf("recording which block is being executed: %w", err)
 	}
-	if err != nil {
+	if !sync {
+		return nil
+	}
+	a.synced = true
+	if err := a.file.Sync(); err != nil {
 		return fmt.Errorf("recording which block is being executed: %w", err)
 	}
 	return nil
@@ -203,8 +206,12 @@ func (g *guard) noticeRetry() error {
 	if g.attempts.unfinished.Count < maxAttempts {
 		return nil
 	}
-	if there, err := durablefs.Exists(g.cfg.FS, path.Join(g.cfg.Dir, layout.Executing)); there || err != nil {
+	there, err := durablefs.Exists(g.cfg.FS, path.Join(g.cfg.Dir, layout.Executing))
+	if err != nil {
 		return err
+	}
+	if there {
+		return nil
 	}
 	g.cfg.Log.Warn("the admin has asked this node to try the block again", "height", g.attempts.unfinished.Height)
 	old := g.attempts.file

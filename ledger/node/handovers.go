@@ -46,21 +46,26 @@ func (q *postQuantum) readHandover(number uint64) (*handover, error) {
 	defer v.Release()
 	var old, next record.StoredMemberSet
 	var block record.Block
-	read := func(kind record.Kind, key uint64, into any) {
+	read := func(kind record.Kind, key uint64, into any) error {
+		found, err := record.Getter(v.Record).Into(kind, state.Uint64Key(key), into)
 		if err != nil {
-			return
+			return err
 		}
-		var found bool
-		if found, err = record.Getter(v.Record).Into(kind, state.Uint64Key(key), into); err == nil && !found {
-			err = ledger.ErrNotFound
+		if !found {
+			return ledger.ErrNotFound
 		}
+		return nil
 	}
-	read(record.KindMemberSet, number-1, &old)
-	read(record.KindMemberSet, number, &next)
-	read(record.KindHeight, next.From-1, &block)
-	if err != nil {
+	if err := read(record.KindMemberSet, number-1, &old); err != nil {
 		return nil, err
 	}
+	if err := read(record.KindMemberSet, number, &next); err != nil {
+		return nil, err
+	}
+	if err := read(record.KindHeight, next.From-1, &block); err != nil {
+		return nil, err
+	}
+
 	h := &handover{height: next.From - 1, at: max(1, uint64(block.Time.Time().Unix()))}
 	if h.before, err = ledger.ParseMemberSet(old.Document); err != nil {
 		return nil, fmt.Errorf("parsing the previous member set: %w", err)
@@ -150,16 +155,21 @@ func (q *postQuantum) completeHandover(ctx context.Context, number uint64) (prov
 		return nil, nil
 	})
 	if len(h.signed) > had {
-		name := path.Join(q.cfg.Dir, layout.HandoverOf(number))
-		if err = durablefs.MkdirAll(q.cfg.FS, q.cfg.Dir, path.Dir(name)); err == nil {
-			err = durablefs.Replace(q.cfg.FS, name, tlog.FormatNote(h.cp, h.signatures()))
+		if err := q.storeHandover(number, h); err != nil {
+			q.cfg.Log.Error("cannot store the ML-DSA cosignatures on a change of members", "set", number, "err", err)
+			return false, false
 		}
 	}
-	if err != nil {
-		q.cfg.Log.Error("cannot store the ML-DSA cosignatures on a change of members", "set", number, "err", err)
-		return false, false
-	}
 	return len(h.signed) >= h.policy.Quorum, done()
+}
+
+// storeHandover durably writes the cosignatures on the handover to the member set with the given number.
+func (q *postQuantum) storeHandover(number uint64, h *handover) error {
+	name := path.Join(q.cfg.Dir, layout.HandoverOf(number))
+	if err := durablefs.MkdirAll(q.cfg.FS, q.cfg.Dir, path.Dir(name)); err != nil {
+		return err
+	}
+	return durablefs.Replace(q.cfg.FS, name, tlog.FormatNote(h.cp, h.signatures()))
 }
 
 // handoverReceipt implements Member.Handover.
@@ -167,15 +177,18 @@ func (q *postQuantum) handoverReceipt(ctx context.Context, number uint64) ([]byt
 	ctx, cancel := context.WithTimeout(ctx, readerWait)
 	defer cancel()
 	h, err := q.readHandover(number)
-	for err == nil && len(h.signed) < h.policy.Quorum {
+	if err != nil {
+		return nil, err
+	}
+	for len(h.signed) < h.policy.Quorum {
 		if !sleep(ctx, roundPause, nil) {
 			return nil, reason.New(reason.HandoverUnproved, "member set %d lacks the cosignatures of %v",
 				number, h.missing())
 		}
 		h, err = q.readHandover(number)
-	}
-	if err != nil {
-		return nil, err
+		if err != nil {
+			return nil, err
+		}
 	}
 	v, err := q.store.Acquire()
 	if err != nil {

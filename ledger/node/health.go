@@ -38,7 +38,8 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 	case err != nil:
 		return h, err
 	}
-	h.Member, h.Orderer = m.cfg.Member, wire.OrdererStatus(m.ordering.status())
+	h.Member = m.cfg.Member
+	h.Orderer = wire.OrdererStatus(m.ordering.status())
 	if m.driver.diverged.Load() && m.ordering.raft() == nil {
 		h.Orderer.Error = "this member has diverged and does not order blocks"
 	}
@@ -47,8 +48,10 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 	} else {
 		h.Orderer.Tolerates += "; cannot recover from a dishonest leader"
 	}
-	h.NewestProtocolVersion, h.Builds = ledger.NewestProtocolVersion, m.peers.builds.reported(m.cfg.Member)
-	h.Cosigned, h.Reachability = m.cosigned(), new(m.cfg.Network.Reachability())
+	h.NewestProtocolVersion = ledger.NewestProtocolVersion
+	h.Builds = m.peers.builds.reported(m.cfg.Member)
+	h.Cosigned = m.cosigned()
+	h.Reachability = new(m.cfg.Network.Reachability())
 	h.PostQuantum = m.postQuantum.health()
 	head, err := m.Head(ctx)
 	if err != nil {
@@ -82,22 +85,35 @@ func withReachability(problem string, r wire.Reachability) string {
 	return fmt.Sprintf("%s (%s)", problem, r)
 }
 
+// membershipProblem returns why this node cannot act as a member, or "". It runs on the loop.
+func (d *driver) membershipProblem() string {
+	set := d.roster.members()
+	if set.ByName(d.cfg.Member) == nil {
+		if d.removedAt.IsZero() {
+			return d.candidacy.status()
+		}
+		return fmt.Sprintf("this member was removed by member set %d", set.Number)
+	}
+	if err := d.keyring.haveKeys(); err != nil {
+		return err.Error()
+	}
+	if err := d.cfg.Network.CheckOwnKey(d.roster.sets.Load().newest); err != nil {
+		return fmt.Sprintf("%v: %v", ErrKeys, err)
+	}
+	return ""
+}
+
 // loopHealth returns the fields of Health that only the loop may read.
 func (d *driver) loopHealth() (h wire.Health) {
 	ch := d.machine.Head().Channel()
 	h.MemberSet = d.roster.members().Number
-	if row := d.roster.members().ByName(d.cfg.Member); row == nil && d.removedAt.IsZero() {
-		h.Error = d.candidacy.status()
-	} else if row == nil {
-		h.Error = fmt.Sprintf("this member was removed by member set %d", d.roster.members().Number)
-	} else if err := d.keyring.haveKeys(); err != nil {
-		h.Error = err.Error()
-	} else if err := d.cfg.Network.CheckOwnKey(d.roster.sets.Load().newest); err != nil {
-		h.Error = fmt.Sprintf("%v: %v", ErrKeys, err)
-	}
-	h.ProtocolVersion, h.Upgrade = ch.ProtocolVersion, d.upgrade.unsupported()
+	h.Error = d.membershipProblem()
+	h.ProtocolVersion = ch.ProtocolVersion
+	h.Upgrade = d.upgrade.unsupported()
 	h.Recovery = d.recovery()
-	h.Channel, h.Height, h.Lag = ch.Name, ch.Height, uint64(d.machine.Pending())
+	h.Channel = ch.Name
+	h.Height = ch.Height
+	h.Lag = uint64(d.machine.Pending())
 	if why := d.machine.Divergence(); why != nil {
 		h.Diverged = why.Error()
 	}
@@ -214,7 +230,8 @@ const lastSecond = 253_402_300_799
 // cosigned returns when each member last cosigned. The time is zero if this node knows no cosignature of it.
 func (m *Member) cosigned() map[string]time.Time {
 	at := map[string]time.Time{}
-	heard, set := *m.driver.cosignTimes.Load(), m.roster.members()
+	heard := *m.driver.cosignTimes.Load()
+	set := m.roster.members()
 	for _, row := range set.Members {
 		at[row.Name] = time.Time{}
 		if t, ok := heard[set.CosignerName(row.Name)]; ok {

@@ -49,13 +49,10 @@ func (in *intake) submit(ctx context.Context, submission []byte) (ledger.Result,
 	// Register before looking up the result, so that a result that becomes final in between is not missed.
 	wait := in.waiters.wait(tx.ID)
 	defer in.waiters.forget(tx.ID, wait)
-	if done, err := in.store.Result(ctx, tx.ID); err == nil || !errors.Is(err, ledger.ErrNotFound) {
+	if done, err := in.store.Result(ctx, tx.ID); !errors.Is(err, ledger.ErrNotFound) {
 		return done, err
 	}
-	it, err := in.accept(ctx, tx, submission, true)
-	if err == nil {
-		err = in.hold(it)
-	}
+	it, err := in.acceptFromClient(ctx, tx, submission)
 	var giveUp <-chan time.Time
 	switch {
 	case errors.Is(err, errOrdered):
@@ -80,6 +77,15 @@ func (in *intake) submit(ctx context.Context, submission []byte) (ledger.Result,
 	}
 }
 
+// acceptFromClient checks a client's transaction, and keeps it in the backlog.
+func (in *intake) acceptFromClient(ctx context.Context, tx *ledger.Parsed, raw []byte) (order.Item, error) {
+	it, err := in.accept(ctx, tx, raw, true)
+	if err != nil {
+		return it, err
+	}
+	return it, in.hold(it)
+}
+
 // hold keeps an accepted transaction in the backlog, even after its client has gone. It returns ledger.ErrBusy if the
 // backlog is full and the transaction belongs to its largest sender.
 func (in *intake) hold(it order.Item) error {
@@ -99,10 +105,11 @@ func (in *intake) hold(it order.Item) error {
 // settleIfFinal answers the clients of a transaction whose result readers can see, and reports whether it is one.
 func (in *intake) settleIfFinal(id ledger.Hash) bool {
 	res, err := in.store.Result(context.Background(), id)
-	if err == nil {
-		in.waiters.answer(id, answer{result: res})
+	if err != nil {
+		return false
 	}
-	return err == nil
+	in.waiters.answer(id, answer{result: res})
+	return true
 }
 
 // recheck reports whether a held transaction should be sent to the leader. If it has become invalid, recheck removes it
@@ -166,8 +173,11 @@ func (in *intake) accept(ctx context.Context, tx *ledger.Parsed, raw []byte, fro
 		it.Sender, err = senderOf(head, tx, in.cfg.blockTime(head), in.facts)
 		return err
 	})
-	if err != nil || statement == nil {
+	if err != nil {
 		return it, err
+	}
+	if statement == nil {
+		return it, nil
 	}
 	return it, in.driver.takeStatement(ctx, tx, statement)
 }
@@ -214,9 +224,11 @@ func (in *intake) checkLimits(head *state.State, tx *ledger.Parsed) error {
 		if answered && head.Registered(id) || memberRelays(head, tx, id) || in.limiter.take(id, tx.ID, in.cfg.Now()) {
 			continue
 		}
-		if revokes, err := state.RevokesSomething(head, tx, now, in.facts.forState()); err != nil {
+		revokes, err := state.RevokesSomething(head, tx, now, in.facts.forState())
+		if err != nil {
 			return err
-		} else if !revokes {
+		}
+		if !revokes {
 			return reason.New(reason.RateLimited, "key %x", id)
 		}
 		if tx.Tx.Expires.Time().Sub(now.Time()) < shortLife && !in.shortLived.take(id, tx.ID, in.cfg.Now()) {

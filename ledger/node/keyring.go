@@ -145,21 +145,30 @@ func (ring *keyring) withRetries(key crypto.Signer) crypto.Signer {
 // Sign implements crypto.Signer.
 func (k retryingKey) Sign(random io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
 	for first := true; ; first = false {
-		sig, err := k.Signer.Sign(random, message, opts)
-		if err == nil && !ed25519.Verify(k.Public().(ed25519.PublicKey), message, sig) {
-			err = errors.New("the key made an invalid signature")
+		sig, err := k.signOnce(random, message, opts)
+		if err == nil {
+			if !first {
+				k.log.Warn("the key signs again, and this member resumes")
+			}
+			return sig, nil
 		}
-		switch {
-		case err == nil && !first:
-			k.log.Warn("the key signs again, and this member resumes")
-			return sig, nil
-		case err == nil:
-			return sig, nil
-		case first:
+		if first {
 			k.log.Error("a key does not sign, and this member waits for it", "err", err)
 		}
 		if !sleep(k.patience, retryKeyAfter, nil) {
 			return nil, err
 		}
 	}
+}
+
+// signOnce asks the key for a signature, and verifies it.
+func (k retryingKey) signOnce(random io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
+	sig, err := k.Signer.Sign(random, message, opts)
+	if err != nil {
+		return nil, err
+	}
+	if !ed25519.Verify(k.Public().(ed25519.PublicKey), message, sig) {
+		return nil, errors.New("the key made an invalid signature")
+	}
+	return sig, nil
 }

@@ -58,7 +58,8 @@ func (l *limiter) take(key, id ledger.Hash, now time.Time) bool {
 		a.next++
 	}
 	if len(l.used) >= limiterKeys {
-		l.used, l.before = map[ledger.Hash]keyBucket{}, l.used
+		l.before = l.used
+		l.used = map[ledger.Hash]keyBucket{}
 	}
 	l.used[key] = a
 	return allowed

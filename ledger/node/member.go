@@ -179,8 +179,11 @@ func (m *Member) order(ctx context.Context) error {
 		return nil // a running orderer continues, but its blocks have no effect
 	}
 	log, err := m.driver.openLog(ctx)
-	if err != nil || m.ordering.runs(log) {
+	if err != nil {
 		return err
+	}
+	if m.ordering.runs(log) {
+		return nil
 	}
 	m.ordering.retire()
 	// Notify the machine even if no orderer was running, because the log may have opened while the node was starting.

@@ -31,8 +31,11 @@ func (m *Member) SettledSets(ctx context.Context, number uint64) (*ledger.Member
 	sets := ledger.NewMemberHistory()
 	for ; number > 1; number-- {
 		h, err := m.postQuantum.readHandover(number)
-		if err != nil || passed <= h.height || len(h.signed) < h.policy.Quorum {
+		if err != nil {
 			return nil, err
+		}
+		if passed <= h.height || len(h.signed) < h.policy.Quorum {
+			return nil, nil
 		}
 		sets.Add(h.before)
 	}

@@ -51,10 +51,10 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	m.keyring.patience, giveUp = context.WithCancel(m.following.ctx)
 	defer context.AfterFunc(ctx, giveUp)()
 	begun, err := m.load(ctx, st, f)
-	if err == nil {
-		err = m.start(ctx, begun)
-	}
 	if err != nil {
+		return nil, errors.Join(err, m.Close())
+	}
+	if err := m.start(ctx, begun); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
 	return m, nil
@@ -143,7 +143,10 @@ func (m *Member) load(ctx context.Context, st *state.State, f *layout.Final) (be
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(m.guard.openAttempts(), m.guard.loadStatements()); err != nil {
+	if err := m.guard.openAttempts(); err != nil {
+		return nil, err
+	}
+	if err := m.guard.loadStatements(); err != nil {
 		return nil, err
 	}
 	if err := m.evidence.load(); err != nil {
@@ -165,8 +168,9 @@ func (m *Member) loadMembers(st *state.State) error {
 	}
 	if err := m.cfg.Network.Follow(current.set, current.before); err != nil {
 		// A recovering member may have destroyed its keys for the first member set. It discovers its current set later.
-		if rejoins, err2 := durablefs.Exists(m.cfg.FS, path.Join(m.cfg.Dir, layout.Rejoin)); err2 != nil || !rejoins {
-			return fmt.Errorf("%w: %w", ErrKeys, errors.Join(err, err2))
+		rejoins, statErr := durablefs.Exists(m.cfg.FS, path.Join(m.cfg.Dir, layout.Rejoin))
+		if statErr != nil || !rejoins {
+			return fmt.Errorf("%w: %w", ErrKeys, errors.Join(err, statErr))
 		}
 	}
 	m.exchange.follow(current.set)
@@ -195,10 +199,7 @@ func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 	following := m.following.ctx
 	m.following.start(func() {
 		if !enough { // the node answers readers while it waits
-			err := known.wait(following)
-			if err == nil {
-				err = m.startSigning(following, begun)
-			}
+			err := m.startSigningAfter(following, known, begun)
 			if err != nil && following.Err() == nil {
 				m.cfg.Log.Error("the node has failed and is stopping", "err", m.failure.fail(err))
 			}
@@ -210,6 +211,14 @@ func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 		m.following.start(func() { m.postQuantum.collectHandovers(following) })
 	}
 	return nil
+}
+
+// startSigningAfter waits until enough peers have answered the recall, and then lets the member sign.
+func (m *Member) startSigningAfter(ctx context.Context, known *recall, begun []*ledger.Block) error {
+	if err := known.wait(ctx); err != nil {
+		return err
+	}
+	return m.startSigning(ctx, begun)
 }
 
 // startPeers starts sending to the other members and serving them.

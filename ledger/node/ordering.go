@@ -108,8 +108,8 @@ func (o *ordering) removeOldOrderers(open uint64) {
 	dir := path.Join(o.cfg.Dir, layout.Orderer)
 	names, err := o.cfg.FS.List(dir)
 	for _, name := range names {
-		log, err2 := strconv.ParseUint(name, 10, 64)
-		if err2 != nil {
+		log, parseErr := strconv.ParseUint(name, 10, 64)
+		if parseErr != nil {
 			log = 0 // the files of log 0 are directly in dir
 		}
 		if log < open && name != layout.Rejoin {

@@ -95,10 +95,11 @@ func (api *peerAPI) serveCosignatures(w http.ResponseWriter, r *http.Request) {
 	}
 	defer leave()
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMessage))
-	asks := false
-	if err == nil {
-		asks, err = api.exchange.receive(r.Context(), peer.Of(r.Context()), raw)
+	if err != nil {
+		refusePeer(w, err)
+		return
 	}
+	asks, err := api.exchange.receive(r.Context(), peer.Of(r.Context()), raw)
 	if err != nil {
 		refusePeer(w, err)
 		return
@@ -108,20 +109,28 @@ func (api *peerAPI) serveCosignatures(w http.ResponseWriter, r *http.Request) {
 
 // serveTransaction receives a transaction that a member forwards to this node as the leader.
 func (api *peerAPI) serveTransaction(w http.ResponseWriter, r *http.Request) {
-	var it order.Item
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission))
-	if err == nil {
-		it, err = api.intake.acceptFromPeer(r.Context(), raw)
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	it, err := api.intake.acceptFromPeer(r.Context(), raw)
+	if errors.Is(err, errOrdered) {
+		return
+	}
+	if err != nil {
+		refusePeer(w, err)
+		return
 	}
 	if r.URL.RawQuery == queryOldest {
 		it.OldestAt = peer.Of(r.Context())
 	}
-	if engine := api.ordering.raft(); err == nil && engine == nil {
-		err = order.ErrBusy
-	} else if err == nil {
-		err = engine.Forwarded(it)
+	engine := api.ordering.raft()
+	if engine == nil {
+		refusePeer(w, order.ErrBusy)
+		return
 	}
-	if err != nil && !errors.Is(err, errOrdered) {
+	if err := engine.Forwarded(it); err != nil {
 		refusePeer(w, err)
 	}
 }
@@ -129,10 +138,11 @@ func (api *peerAPI) serveTransaction(w http.ResponseWriter, r *http.Request) {
 // serveLeaderRequest receives a request for another leader.
 func (api *peerAPI) serveLeaderRequest(w http.ResponseWriter, r *http.Request) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxLeaderRequest))
-	if err == nil {
-		err = api.watchdog.receive(r.Context(), raw)
-	}
 	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	if err := api.watchdog.receive(r.Context(), raw); err != nil {
 		refusePeer(w, err)
 	}
 }
@@ -224,15 +234,19 @@ func (api *peerAPI) serveEvidence(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	key, err := api.evidence.equivocatingKey(raw)
-	if err == nil && !api.evidence.isBanned(key) {
-		_, err = onLoop(r.Context(), api.loop, func() (struct{}, error) {
-			proof, err := ledger.ParseContradiction(raw)
-			if err != nil {
-				return struct{}{}, err
-			}
-			return struct{}{}, api.evidence.banProposer(key, proof)
-		})
+	if err != nil {
+		refusePeer(w, err)
+		return
 	}
+	if api.evidence.isBanned(key) {
+		return
+	}
+	proof, err := ledger.ParseContradiction(raw)
+	if err != nil {
+		refusePeer(w, err)
+		return
+	}
+	err = api.loop.run(r.Context(), func() error { return api.evidence.banProposer(key, proof) })
 	if err != nil {
 		refusePeer(w, err)
 	}
@@ -256,11 +270,16 @@ func (api *peerAPI) serveBlock(w http.ResponseWriter, r *http.Request) {
 // servePosition returns this node's order.Position at a Raft index of a log.
 func (api *peerAPI) servePosition(w http.ResponseWriter, r *http.Request) {
 	log, err := strconv.ParseUint(r.PathValue("log"), 10, 64)
-	index, err2 := strconv.ParseUint(r.PathValue("index"), 10, 64)
-	var at order.Position
-	if err = errors.Join(err, err2); err == nil {
-		at, err = api.ordering.positionIn(log, index)
+	if err != nil {
+		refusePeer(w, reason.New(reason.NotFound, "%v", err))
+		return
 	}
+	index, err := strconv.ParseUint(r.PathValue("index"), 10, 64)
+	if err != nil {
+		refusePeer(w, reason.New(reason.NotFound, "%v", err))
+		return
+	}
+	at, err := api.ordering.positionIn(log, index)
 	if err != nil {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))
 		return
@@ -281,9 +300,11 @@ func (api *peerAPI) serveMLDSA(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), gatherTime)
 	defer cancel()
 	note, err := io.ReadAll(http.MaxBytesReader(w, r.Body, tlog.MaxNote))
-	if err == nil {
-		note, err = api.postQuantum.cosignFinal(ctx, peer.Of(ctx), note)
+	if err != nil {
+		refusePeer(w, err)
+		return
 	}
+	note, err = api.postQuantum.cosignFinal(ctx, peer.Of(ctx), note)
 	if err != nil {
 		refusePeer(w, err)
 		return

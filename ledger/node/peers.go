@@ -87,10 +87,13 @@ func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
 		return nil, problem.Read(resp)
 	}
 	data, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
-	if err == nil && int64(len(data)) > limit {
-		err = fmt.Errorf("the response of %s exceeds %d bytes", peer, limit)
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+	if int64(len(data)) > limit {
+		return nil, fmt.Errorf("the response of %s exceeds %d bytes", peer, limit)
+	}
+	return data, nil
 }
 
 // maxForwarding is the number of transactions that a member forwards to one leader at a time. It leaves connections

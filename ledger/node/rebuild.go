@@ -64,13 +64,14 @@ func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileRead
 	r := &Rebuilt{cfg: cfg, store: store, close: sync.OnceValue(store.Close), facts: newFactCache(cfg.Engines),
 		final: genesis, finalLog: cp.Log()}
 	src := &source{note: note, target: &tlog.Verified{Checkpoint: cp}, tiles: bundles}
-	if r.sets, err = membershipOf(genesis, genesis); err == nil {
-		err = r.replay(ctx, src)
-	}
-	if err == nil {
-		err = r.finish(ctx, src)
-	}
+	r.sets, err = membershipOf(genesis, genesis)
 	if err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	if err := r.replay(ctx, src); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	if err := r.finish(ctx, src); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
@@ -80,13 +81,17 @@ func Rebuild(ctx context.Context, cfg Config, note []byte, bundles tlog.TileRead
 func (r *Rebuilt) replay(ctx context.Context, src *source) error {
 	for r.final.Size() < src.target.Size {
 		entries, err := src.read(r.final, r.cfg.Part)
-		for err == nil && len(entries) > 0 {
-			if err = ctx.Err(); err == nil {
-				entries, err = r.storeValid(src, entries)
-			}
-		}
 		if err != nil {
 			return err
+		}
+		for len(entries) > 0 {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			entries, err = r.storeValid(src, entries)
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -108,15 +113,15 @@ func (r *Rebuilt) storeValid(src *source, entries [][]byte) ([][]byte, error) {
 	for done < len(entries) && len(blocks) < rebuildLayers {
 		block := entries[done : done+slices.IndexFunc(entries[done:], ledger.IsEpoch)+1]
 		next, again, err := state.Revalidate(st, block, r.facts, nil)
-		if err == nil && len(again.Differs) > 0 {
-			err = errors.New(again.Differs[0].String())
-		}
 		if err != nil {
 			return nil, fmt.Errorf("the block at log index %d is invalid: %w", st.Size(), err)
 		}
+		if len(again.Differs) > 0 {
+			return nil, fmt.Errorf("the block at log index %d is invalid: %s", st.Size(), again.Differs[0].String())
+		}
 		blocks = append(blocks, &commit.Pending{Executed: &state.Executed{State: next, Entries: block}})
 		st = next
-		done = done + len(block)
+		done += len(block)
 	}
 	r.final = st
 	return entries[done:], r.store.Persist(blocks, entries[:done], src.final(st))
@@ -129,12 +134,15 @@ func (r *Rebuilt) finish(ctx context.Context, src *source) error {
 		return errors.New("the entries do not match the checkpoint")
 	}
 	_, err := final.Verify(src.note, st)
-	if err == nil && r.cfg.ForReplica {
-		_, err = verifyThrough(r.sets.set, st.MemberLinks(1), src.note)
+	if err != nil {
+		return fmt.Errorf("verifying the checkpoint: %w", err)
 	}
-	if err == nil {
-		src.note, err = final.StripForeignSignatures(src.note, st)
+	if r.cfg.ForReplica {
+		if _, err := verifyThrough(r.sets.set, st.MemberLinks(1), src.note); err != nil {
+			return fmt.Errorf("verifying the checkpoint: %w", err)
+		}
 	}
+	src.note, err = final.StripForeignSignatures(src.note, st)
 	if err != nil {
 		return fmt.Errorf("verifying the checkpoint: %w", err)
 	}
@@ -143,8 +151,16 @@ func (r *Rebuilt) finish(ctx context.Context, src *source) error {
 		return err
 	}
 	r.sets = sets
-	r.head, r.position = st, ledger.Position{Log: r.finalLog, Height: st.Channel().Height, Header: st.Channel().Header}
-	return errors.Join(r.store.Commit(nil, src.final(st)), r.store.Publish(src.note, st), r.store.Merge(ctx))
+	r.head = st
+	r.position = ledger.Position{Log: r.finalLog, Height: st.Channel().Height, Header: st.Channel().Header}
+
+	if err := r.store.Commit(nil, src.final(st)); err != nil {
+		return err
+	}
+	if err := r.store.Publish(src.note, st); err != nil {
+		return err
+	}
+	return r.store.Merge(ctx)
 }
 
 // Close closes the directory. Later calls do nothing.
@@ -204,7 +220,7 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 		chain = append(chain, known[hash])
 	}
 	st := r.final
-	blocks := [][]byte(nil)
+	var blocks [][]byte
 	for _, b := range slices.Backward(chain) {
 		x, err := state.Execute(st, b, r.facts)
 		if err != nil {
@@ -221,7 +237,10 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 	if err := c.Check(st.Channel().Channel, electors, after); err != nil {
 		return err
 	}
-	r.head, r.position, r.certificate, r.blocks = st, c.Position(), c, blocks
+	r.head = st
+	r.position = c.Position()
+	r.certificate = c
+	r.blocks = blocks
 	return nil
 }
 

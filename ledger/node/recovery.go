@@ -101,8 +101,12 @@ func encodeBlock(b *ledger.Block) []byte {
 // readOpened reads the opening of the newest log and the blocks that the log starts with. It returns nil in log 0.
 func (d *driver) readOpened() (*ledger.OpeningMessage, []*ledger.Block, error) {
 	name := path.Join(d.cfg.Dir, layout.Opened)
-	if there, err := durablefs.Exists(d.cfg.FS, name); err != nil || !there {
+	there, err := durablefs.Exists(d.cfg.FS, name)
+	if err != nil {
 		return nil, nil, err
+	}
+	if !there {
+		return nil, nil, nil
 	}
 	raw, err := durablefs.Read(d.cfg.FS, name, layout.MaxOpened)
 	if err != nil {
@@ -135,9 +139,11 @@ func (d *driver) originOf(log uint64) (from origin, err error) {
 		// The log's first block is final, so from.start is not needed.
 		get := record.Getter(d.store.Stored)
 		var r record.Opening
-		if there, err := get.Into(record.KindOpening, state.Uint64Key(log), &r); err != nil {
+		there, err := get.Into(record.KindOpening, state.Uint64Key(log), &r)
+		if err != nil {
 			return from, err
-		} else if !there {
+		}
+		if !there {
 			return from, fmt.Errorf("log %d: %w", log, errOpeningUnknown)
 		}
 		first = r.Height

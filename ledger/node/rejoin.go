@@ -146,16 +146,9 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 		if r.heard[peer] {
 			continue
 		}
-		s, err := r.fetchOwnCosignature(ctx, peer)
-		// Signatures in the logs that a plan has sealed no longer bind this member.
-		if s != nil && s.Log >= r.fromLog &&
-			(r.own == nil || newerThan(s, r.own) ||
-				s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
-			return false, fmt.Errorf("%s has this member's cosignature for tree size %d: %w",
-				peer, s.Size, ErrRolledBack)
-		}
-		if err == nil {
-			err = r.peers.fetchHead(ctx, peer) // the peer may have forgotten cosignatures on its final log
+		err := r.askPeer(ctx, peer)
+		if errors.Is(err, ErrRolledBack) {
+			return false, err
 		}
 		if err := r.failure.cause(); err != nil {
 			return false, err
@@ -171,14 +164,34 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 	return s.newest.ByName(r.cfg.Member) == nil || s.enough(r.cfg.Member, r.heard), nil
 }
 
+// askPeer fetches this member's last cosignature and the end of the final log from one peer. The error wraps
+// ErrRolledBack if the signer memory lacks that cosignature.
+func (r *recall) askPeer(ctx context.Context, peer string) error {
+	s, err := r.fetchOwnCosignature(ctx, peer)
+	if err != nil {
+		return err
+	}
+	// Signatures in the logs that a plan has sealed no longer bind this member.
+	if s != nil && s.Log >= r.fromLog {
+		if r.own == nil || newerThan(s, r.own) || s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root {
+			return fmt.Errorf("%s has this member's cosignature for tree size %d: %w", peer, s.Size, ErrRolledBack)
+		}
+	}
+	return r.peers.fetchHead(ctx, peer) // the peer may have forgotten cosignatures on its final log
+}
+
 // wait repeats ask until enough peers have answered.
 func (r *recall) wait(ctx context.Context) error {
 	for pause := retryMin; ; pause = min(2*pause, catchUpPause) {
 		if !sleep(ctx, pause, nil) {
 			return ctx.Err()
 		}
-		if enough, err := r.ask(ctx); enough || err != nil {
+		enough, err := r.ask(ctx)
+		if err != nil {
 			return err
+		}
+		if enough {
+			return nil
 		}
 		r.exchange.discoverMemberSets(ctx) // the known peers may no longer be members
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -64,8 +65,12 @@ func OpenReplica(cfg Config, source ReplicaConfig) (_ *Replica, err error) {
 		return nil, err
 	}
 	for _, name := range []string{layout.Signer, layout.Orderer} {
-		if found, err := durablefs.Exists(cfg.FS, path.Join(cfg.Dir, name)); err != nil || found {
-			return nil, cmp.Or(err, ErrMemberData)
+		found, err := durablefs.Exists(cfg.FS, path.Join(cfg.Dir, name))
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			return nil, ErrMemberData
 		}
 	}
 	store, st, f, err := openDirectory(&cfg)
@@ -139,7 +144,10 @@ type Copy struct {
 // Position discards the entries that are not stored yet, and returns the tree of those that are.
 func (c *Copy) Position() tlog.Checkpoint {
 	_ = c.wait() // After a failure, the caller appends that part again.
-	c.entries, c.bytes, c.size, c.goalNote = nil, 0, c.state.Size(), nil
+	c.entries = nil
+	c.bytes = 0
+	c.size = c.state.Size()
+	c.goalNote = nil
 	return tlog.Checkpoint{Origin: c.stored.Load().members.Origin(c.log()), Size: c.state.Size(), Root: c.state.Root()}
 }
 
@@ -165,7 +173,7 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 	}
 	for _, e := range entries {
 		c.entries = append(c.entries, e)
-		c.bytes = c.bytes + len(e)
+		c.bytes += len(e)
 	}
 	c.size += uint64(len(entries))
 	switch {
@@ -190,7 +198,10 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 
 // store stores the waiting entries up to a checkpoint. If they do not reach it, store returns before they are written.
 func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
-	if err := cmp.Or(c.wait(), c.failure.cause()); err != nil {
+	if err := c.wait(); err != nil {
+		return err
+	}
+	if err := c.failure.cause(); err != nil {
 		return err
 	}
 	entries := c.entries[:min(uint64(len(c.entries)), cp.Size-c.state.Size())]
@@ -219,8 +230,10 @@ func (c *Copy) wait() (err error) {
 // write applies and stores the entries that follow the stored state, and publishes the checkpoint if they reach it.
 func (c *Copy) write(entries [][]byte, cp tlog.Checkpoint, note []byte) error {
 	st := c.state
-	blocks, err := applyEntries(st, entries)
+	var blocks []*commit.Pending
+	var err error
 	if len(entries) > 0 {
+		blocks, err = applyEntries(st, entries)
 		if err != nil {
 			return err
 		}
@@ -228,17 +241,27 @@ func (c *Copy) write(entries [][]byte, cp tlog.Checkpoint, note []byte) error {
 	}
 	reached := st.Size() == cp.Size
 	if reached {
-		if note, err = c.newer(cp, note, st); err != nil || note == nil {
+		note, err = c.newer(cp, note, st)
+		if err != nil {
 			return err
+		}
+		if note == nil {
+			return nil
 		}
 	}
 	if err := c.to.Persist(blocks, entries, (&source{note: note}).final(st)); err != nil {
 		return c.failure.fail(err)
 	}
-	if err = c.setState(st); err == nil && reached {
-		err = errors.Join(c.to.Publish(note, st), c.to.Flush())
+	if err := c.setState(st); err != nil {
+		return c.failure.fail(err)
 	}
-	if err != nil {
+	if !reached {
+		return nil
+	}
+	if err := c.to.Publish(note, st); err != nil {
+		return c.failure.fail(err)
+	}
+	if err := c.to.Flush(); err != nil {
 		return c.failure.fail(err)
 	}
 	return nil
@@ -251,9 +274,10 @@ func (c *Copy) newer(cp tlog.Checkpoint, note []byte, st *state.State) ([]byte, 
 		return nil, fmt.Errorf("the log has another root than the checkpoint at size %d", cp.Size)
 	}
 	v, err := final.Verify(note, st)
-	if err == nil {
-		note, err = final.StripForeignSignatures(note, st)
+	if err != nil {
+		return nil, fmt.Errorf("verifying the checkpoint at size %d: %w", cp.Size, err)
 	}
+	note, err = final.StripForeignSignatures(note, st)
 	if err != nil {
 		return nil, fmt.Errorf("verifying the checkpoint at size %d: %w", cp.Size, err)
 	}
@@ -293,7 +317,11 @@ func (r *Replica) Health(ctx context.Context) (wire.Health, error) {
 	if err != nil {
 		return h, err
 	}
-	h.Origin, h.Final, h.Size, h.Freshness, h.Recovery.Log = head.Origin, head.Height, head.Size, head.Time, cp.Log()
+	h.Origin = head.Origin
+	h.Final = head.Height
+	h.Size = head.Size
+	h.Freshness = head.Time
+	h.Recovery.Log = cp.Log()
 	h.Cosigned = map[string]time.Time{}
 	for _, member := range stored.members.Policy(cp.Log()).Witnesses {
 		for _, s := range signatures {

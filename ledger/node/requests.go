@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -46,7 +45,8 @@ func (d *driver) receive(ctx context.Context, inputs []commit.Input) error {
 // blocks from the orderer.
 func (d *driver) startSigning(ctx context.Context, begun []*ledger.Block) error {
 	return d.loop.run(ctx, func() error {
-		d.maySign, d.minSignSize = true, max(d.minSignSize, d.peers.heads.size())
+		d.maySign = true
+		d.minSignSize = max(d.minSignSize, d.peers.heads.size())
 		d.cfg.Log.Info("this member has started signing", "least", d.minSignSize)
 		d.machine.SignFrom(d.minSignSize)
 		for _, b := range begun {
@@ -66,7 +66,13 @@ func (d *driver) openLog(ctx context.Context) (uint64, error) {
 // fit returns why this member can execute no further block, or nil.
 func (d *driver) fit(ctx context.Context) error {
 	return d.loop.run(ctx, func() error {
-		return cmp.Or(d.failure.cause(), d.machine.Divergence(), d.machine.Outdated())
+		if err := d.failure.cause(); err != nil {
+			return err
+		}
+		if err := d.machine.Divergence(); err != nil {
+			return err
+		}
+		return d.machine.Outdated()
 	})
 }
 

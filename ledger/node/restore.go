@@ -18,10 +18,11 @@ import (
 // Config.Rejoin, so that the node asks its peers.
 func Restore(ctx context.Context, cfg Config, note []byte, tiles tlog.TileReader) error {
 	store, st, _, err := openDirectory(&cfg)
-	if err == nil {
-		err = errors.Join(restore(ctx, store, st, &source{note: note, tiles: tiles}, cfg.Part), store.Close())
-	}
 	if err != nil {
+		return fmt.Errorf("restoring %s: %w", cfg.Dir, err)
+	}
+	err = restore(ctx, store, st, &source{note: note, tiles: tiles}, cfg.Part)
+	if err := errors.Join(err, store.Close()); err != nil {
 		return fmt.Errorf("restoring %s: %w", cfg.Dir, err)
 	}
 	return nil

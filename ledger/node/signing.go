@@ -64,8 +64,11 @@ func (d *driver) noteUnsigned(next *state.State) error {
 		return nil
 	}
 	set, err := next.Members()
-	if err != nil || set.ByName(d.cfg.Member) == nil {
+	if err != nil {
 		return err
+	}
+	if set.ByName(d.cfg.Member) == nil {
+		return nil
 	}
 	if err := durablefs.Replace(d.cfg.FS, path.Join(d.cfg.Dir, layout.Rejoin), nil); err != nil {
 		return fmt.Errorf("recording that this member has never signed: %w", err)

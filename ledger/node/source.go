@@ -49,7 +49,8 @@ func (s *source) read(from *state.State, most int) ([][]byte, error) {
 		most = defaultPart
 	}
 	var logEntries [][]byte
-	whole, bytes := 0, 0 // whole counts the entries up to the last block boundary
+	whole := 0 // whole counts the entries up to the last block boundary
+	bytes := 0
 	late := func() bool { return !s.until.IsZero() && time.Now().After(s.until) }
 	for at := from.Size(); at < s.target.Size &&
 		(whole == 0 || len(logEntries) < most && bytes < partBytes && !late()); {
@@ -65,7 +66,7 @@ func (s *source) read(from *state.State, most int) ([][]byte, error) {
 		}
 		for _, raw := range entries[at%tlog.TileWidth:] {
 			logEntries = append(logEntries, raw)
-			bytes = bytes + len(raw)
+			bytes += len(raw)
 			if bytes > 2*partBytes {
 				return nil, fmt.Errorf("a block of more than %d bytes", partBytes)
 			}

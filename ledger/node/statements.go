@@ -92,11 +92,10 @@ func (g *guard) acceptStatement(at progress, head *state.State, signed *commit.S
 		return err
 	}
 	raw := (&ledger.Submission{Envelope: tx.Raw, Bodies: tx.Bodies}).Encode()
-	err := durablefs.MkdirAll(g.cfg.FS, g.cfg.Dir, path.Join(g.cfg.Dir, layout.Statements))
-	if err == nil {
-		err = durablefs.Replace(g.cfg.FS, path.Join(g.cfg.Dir, layout.StatementOf(a.Block)), raw)
+	if err := durablefs.MkdirAll(g.cfg.FS, g.cfg.Dir, path.Join(g.cfg.Dir, layout.Statements)); err != nil {
+		return g.failure.fail(fmt.Errorf("storing a crash statement: %w", err))
 	}
-	if err != nil {
+	if err := durablefs.Replace(g.cfg.FS, path.Join(g.cfg.Dir, layout.StatementOf(a.Block)), raw); err != nil {
 		return g.failure.fail(fmt.Errorf("storing a crash statement: %w", err))
 	}
 	g.statements[a.Block] = &statement{CrashStatement: a, raw: raw}

@@ -92,10 +92,11 @@ func (s tipStore) Get(key []byte) ([]byte, error) {
 		return value, nil
 	}
 	value, err := s.View.Get(key)
-	if err == nil {
-		s.mu.Lock()
-		s.read.put(sum, value, 0)
-		s.mu.Unlock()
+	if err != nil {
+		return nil, err
 	}
-	return value, err
+	s.mu.Lock()
+	s.read.put(sum, value, 0)
+	s.mu.Unlock()
+	return value, nil
 }

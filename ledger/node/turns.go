@@ -64,7 +64,8 @@ func (in *intake) onTip(ctx context.Context, tx *ledger.Parsed, check func(*tip)
 		}
 		defer t.Release()
 		if t.ofHead != checked {
-			checked, outcome = t.ofHead, check(t)
+			checked = t.ofHead
+			outcome = check(t)
 		}
 		return outcome
 	}

@@ -111,12 +111,15 @@ func (d *driver) restartInvalidWaits(s *state.State) error {
 			return err
 		}
 		refusal, err := state.CheckTransaction(s, tx, d.cfg.blockTime(s), d.facts)
-		it := w.Item
-		if refusal == nil && err == nil {
-			it.Sender, err = senderOf(s, tx, d.cfg.blockTime(s), d.facts)
-		}
 		if err != nil {
 			return err
+		}
+		it := w.Item
+		if refusal == nil {
+			it.Sender, err = senderOf(s, tx, d.cfg.blockTime(s), d.facts)
+			if err != nil {
+				return err
+			}
 		}
 		if refusal != nil || it.Sender != w.Sender {
 			d.backlog.Remove(it.ID)

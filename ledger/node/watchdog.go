@@ -121,8 +121,11 @@ func (w *watchdog) receive(ctx context.Context, request []byte) error {
 		}
 		return nil
 	})
-	if err != nil || !w.ordering.requests.Take(signer, r.Time.Time(), w.cfg.Now()) {
+	if err != nil {
 		return err
+	}
+	if !w.ordering.requests.Take(signer, r.Time.Time(), w.cfg.Now()) {
+		return nil
 	}
 	w.passOn(request, signer)
 	// The sender must not be able to stop this member from keeping the transaction by hanging up.

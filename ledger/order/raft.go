@@ -160,7 +160,9 @@ func (r *Raft) Start(ctx context.Context, app App) error {
 		r.mu.Unlock()
 		return ErrStopped
 	}
-	r.started, r.app, r.head = true, app, app.Last().Ref
+	r.started = true
+	r.app = app
+	r.head = app.Last().Ref
 	r.mu.Unlock()
 	defer context.AfterFunc(ctx, r.cancelUnlessStarted)()
 	if err := r.start(); err != nil {
@@ -202,7 +204,8 @@ func (r *Raft) start() error {
 	c.ElectionTimeout = r.cfg.Heartbeat
 	c.LeaderLeaseTimeout = r.cfg.Heartbeat
 	c.MaxAppendEntries = maxEntries
-	c.SnapshotThreshold, c.TrailingLogs = r.cfg.Snapshot, 2*r.cfg.Snapshot // see limitTrailing
+	c.SnapshotThreshold = r.cfg.Snapshot
+	c.TrailingLogs = 2 * r.cfg.Snapshot // see limitTrailing
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false // Only the first Shutdown waits for the library, and Close must be that one.
@@ -344,7 +347,8 @@ func (r *Raft) Status() Status {
 		return s
 	}
 	_, leader := engine.LeaderWithID()
-	s.Leader, s.View = string(leader), engine.CurrentTerm()
+	s.Leader = string(leader)
+	s.View = engine.CurrentTerm()
 	switch {
 	case !s.Healthy:
 	case r.transport.mute.Load() && leader == "" && len(names) == 2:

@@ -28,15 +28,21 @@ const StoreFile = "raft.db"
 func CheckStore(dir string) error {
 	name := filepath.Join(dir, StoreFile)
 	info, err := os.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+	if info.Size() == 0 {
+		return nil
+	}
 	err = walkStore(name, info.Size())
+	if err == nil {
+		return nil
+	}
 	_, bySystem := errors.AsType[syscall.Errno](err)
-	if err == nil || bySystem || errors.Is(err, bolterrors.ErrTimeout) {
+	if bySystem || errors.Is(err, bolterrors.ErrTimeout) {
 		return err
 	}
 	return fmt.Errorf("%w: %s: %w", layout.ErrDamaged, name, err)

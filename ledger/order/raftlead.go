@@ -99,31 +99,38 @@ func (r *Raft) fit() error {
 // candidate. If a signed block fails for any reason, the member gives up the term instead of signing a replacement.
 func (r *Raft) lead(ctx context.Context) {
 	term := r.raft.CurrentTerm()
-	err := r.await(ctx, r.raft.Barrier(r.cfg.Stuck))
-	if err == nil && r.raft.CurrentTerm() != term {
-		return // the library sends a separate notification for the new term
+	err := r.leadTerm(ctx, term)
+	if err != nil && ctx.Err() == nil && !r.removesItself() {
+		r.cfg.Log.Warn("this member is stepping down as leader", "term", term, "err", err)
+		r.resign(ctx)
 	}
-	if err == nil {
-		r.settle()
+}
+
+// leadTerm proposes blocks until the term or ctx ends. After an error, the member must give up the term.
+func (r *Raft) leadTerm(ctx context.Context, term uint64) error {
+	if err := r.await(ctx, r.raft.Barrier(r.cfg.Stuck)); err != nil {
+		return err
 	}
-	for err == nil {
+	if r.raft.CurrentTerm() != term {
+		return nil // the library sends a separate notification for the new term
+	}
+	r.settle()
+	for {
 		select {
 		case <-r.queued:
-			err = r.propose(ctx, term)
+			if err := r.propose(ctx, term); err != nil {
+				return err
+			}
 		case <-r.excluded: // Between two blocks, a handover loses none.
 			if !r.transport.mayLead(r.cfg.Self) {
 				r.handOver(r.raft)
 			}
 			if r.raft.State() != raft.Leader {
-				return
+				return nil
 			}
 		case <-ctx.Done():
-			return
+			return nil
 		}
-	}
-	if ctx.Err() == nil && !r.removesItself() {
-		r.cfg.Log.Warn("this member is stepping down as leader", "term", term, "err", err)
-		r.resign(ctx)
 	}
 }
 
@@ -163,16 +170,20 @@ func (r *Raft) propose(ctx context.Context, term uint64) error {
 	if errors.Is(err, ErrNothing) {
 		return nil
 	}
-	if err == nil {
-		err = r.awaitRemovals(ctx) // after Assemble, which waits until the previous block is executed
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = r.commit(ctx, block)
+	// This comes after Assemble, which waits until the previous block is executed.
+	if err := r.awaitRemovals(ctx); err != nil {
+		return err
 	}
-	if err == nil && r.delivered() != ref {
-		err = errors.New("this member's own block had no effect")
+	if err := r.commit(ctx, block); err != nil {
+		return err
 	}
-	return err
+	if r.delivered() != ref {
+		return errors.New("this member's own block had no effect")
+	}
+	return nil
 }
 
 // commit replicates a block and waits until it is delivered here. It fails after RaftConfig.Stuck. The library also

@@ -111,12 +111,11 @@ func (m *messageReader) begin() error {
 		}
 		return m.fields()
 	}
-	err := m.take(1)
-	if err == nil {
-		m.kind = m.head[0]
-		err = m.fields()
+	if err := m.take(1); err != nil {
+		return err
 	}
-	return err
+	m.kind = m.head[0]
+	return m.fields()
 }
 
 // take appends the next n bytes to m.head.
@@ -140,17 +139,23 @@ func (m *messageReader) number(n int) (uint64, error) {
 // fields reads a map header.
 func (m *messageReader) fields() error {
 	c, err := m.number(1)
+	if err != nil {
+		return err
+	}
 	n := c & 0x0f
-	if err == nil && c == 0xde {
+	if c == 0xde {
 		n, err = m.number(2)
-	} else if err == nil && c&0xf0 != 0x80 {
+		if err != nil {
+			return err
+		}
+	} else if c&0xf0 != 0x80 {
 		return invalidMessage("a message with %#x for a map", c)
 	}
 	if n > maxFields {
 		return invalidMessage("a message of %d fields", n)
 	}
 	m.left = append(m.left, 2*int(n))
-	return err
+	return nil
 }
 
 // field reads a field name.
@@ -200,6 +205,9 @@ func (m *messageReader) value(size bool) error {
 		n, err = m.number(1 << (c & 3))
 	case c >= 0xd0 && c <= 0xd3: // signed
 		n, err = m.number(1 << (c & 3))
+		if err != nil {
+			return err
+		}
 		if n>>(8<<(c&3)-1) == 1 && size {
 			return invalidMessage("a snapshot with a negative size")
 		}
@@ -215,15 +223,18 @@ func (m *messageReader) value(size bool) error {
 	default:
 		return invalidMessage("a message with the value %#x", c)
 	}
+	if err != nil {
+		return err
+	}
 	if m.name == "AppendedAt" && m.pass > maxTimestamp {
 		return invalidMessage("a time of %d bytes", m.pass)
 	}
 	if !size {
-		return err
+		return nil
 	}
 	if n > maxSnapshot {
 		return invalidMessage("a snapshot of %d bytes", n)
 	}
 	m.size = n
-	return err
+	return nil
 }

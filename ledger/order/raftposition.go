@@ -219,11 +219,12 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 			return nil
 		}
 		a := <-answers
-		if a.err == nil {
-			a.err = agrees(a.at)
-		}
 		if a.err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", a.member, a.err))
+			continue
+		}
+		if err := agrees(a.at); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", a.member, err))
 			continue
 		}
 		need--

@@ -31,10 +31,10 @@ func openStorage(dir string, log hclog.Logger) (Storage, error) {
 		return Storage{}, err
 	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, log)
-	if err == nil {
-		err = durable.SyncDir(dir)
-	}
 	if err != nil {
+		return Storage{}, errors.Join(fmt.Errorf("opening the snapshots: %w", err), db.Close())
+	}
+	if err := durable.SyncDir(dir); err != nil {
 		return Storage{}, errors.Join(fmt.Errorf("opening the snapshots: %w", err), db.Close())
 	}
 	return Storage{Logs: pieces{db}, Votes: db, Snapshots: snapshots, Close: db.Close}, nil
@@ -77,7 +77,10 @@ func (r *Raft) bootstrap(c *raft.Config, servers raft.Configuration) (bool, erro
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return false, nil
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 // checkedVotes stores no vote while this member recovers its log. The member may pass through an old configuration in

@@ -27,16 +27,24 @@ func StoredBlocks(dir string, limit int) (blocks [][]byte, err error) {
 	defer db.Close()
 	store := pieces{db}
 	index, err := store.LastIndex()
-	for ; err == nil && index > 0 && len(blocks) < limit; index-- {
+	if err != nil {
+		return nil, err
+	}
+	for ; index > 0 && len(blocks) < limit; index-- {
 		var l raft.Log
-		if err = store.GetLog(index, &l); err == nil && l.Type == raft.LogCommand {
-			if block, err2 := entryBlock(l.Data); err2 == nil {
-				blocks = append(blocks, block)
-			}
+		err := store.GetLog(index, &l)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			break // Earlier entries were compacted.
+		}
+		if err != nil {
+			return blocks, err
+		}
+		if l.Type != raft.LogCommand {
+			continue
+		}
+		if block, err := entryBlock(l.Data); err == nil {
+			blocks = append(blocks, block)
 		}
 	}
-	if errors.Is(err, raft.ErrLogNotFound) {
-		err = nil // Earlier entries were compacted.
-	}
-	return blocks, err
+	return blocks, nil
 }

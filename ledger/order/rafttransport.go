@@ -247,13 +247,7 @@ func (t *transport) refuse(peer string, rpc raft.RPC, err error) {
 
 // install reads and checks a snapshot, and passes it to the library if it is valid. It always returns false.
 func (t *transport) install(peer string, in *raft.InstallSnapshotRequest, rpc raft.RPC) bool {
-	raw, err := io.ReadAll(rpc.Reader)
-	if err == nil && int64(len(raw)) != in.Size {
-		err = errSnapshot
-	}
-	if err == nil {
-		err = t.whileOpen(func() error { return t.snapshot(peer, in, raw) })
-	}
+	raw, err := t.readSnapshot(peer, in, rpc.Reader)
 	if errors.Is(err, errSnapshotApplied) { // report success, so that the leader continues after the snapshot
 		term := t.vet.term()
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: in.Term >= term}, nil)
@@ -264,6 +258,21 @@ func (t *transport) install(peer string, in *raft.InstallSnapshotRequest, rpc ra
 		return false
 	}
 	return t.pass(raft.RPC{Command: in, Reader: bytes.NewReader(raw), RespChan: rpc.RespChan})
+}
+
+// readSnapshot reads the snapshot that follows a request, and checks it.
+func (t *transport) readSnapshot(peer string, in *raft.InstallSnapshotRequest, from io.Reader) ([]byte, error) {
+	raw, err := io.ReadAll(from)
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(raw)) != in.Size {
+		return nil, errSnapshot
+	}
+	if err := t.whileOpen(func() error { return t.snapshot(peer, in, raw) }); err != nil {
+		return nil, err
+	}
+	return raw, nil
 }
 
 // errRejoins is the response to vote requests while this member is recovering its log.
@@ -368,19 +377,19 @@ func (t *transport) AppendEntries(
 			return err
 		}
 		err = t.checkResponse(id, p.AppendEntries(id, target, args, resp), args.Term, &resp.Term)
-		switch {
-		case args.PrevLogEntry == 0 && len(args.Entries) == 0: // a heartbeat, which has its own backoff limit
-			if err == nil {
-				signal(p.beats)
-			}
-			return err
-		case errors.Is(err, errUnreachable) && t.awaitPeer(p, string(id), args.Term):
+		heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 // It has its own backoff limit.
+		if !heartbeat && errors.Is(err, errUnreachable) && t.awaitPeer(p, string(id), args.Term) {
 			continue
 		}
-		if err == nil && resp.Success {
+		if err != nil {
+			return err
+		}
+		if heartbeat {
+			signal(p.beats)
+		} else if resp.Success {
 			t.progress.note(string(id), args.PrevLogEntry+uint64(len(args.Entries)))
 		}
-		return err
+		return nil
 	}
 }
 
@@ -469,16 +478,19 @@ func (t *transport) TimeoutNow(
 // which would end this member's term. An ignored peer's response in the same term is accepted, because its vote may be
 // needed for a majority.
 func (t *transport) checkResponse(id raft.ServerID, err error, asked uint64, term *uint64) error {
-	if err == nil {
-		err = t.vet.checkTerm(*term)
-	}
-	if err == nil && *term > asked && t.ignores(string(id)) {
-		err = errIgnored
-	}
+	answered := *term
+	*term = 0 // The library must not see the term of a response that is rejected.
 	if err != nil {
-		*term = 0
+		return err
 	}
-	return err
+	if err := t.vet.checkTerm(answered); err != nil {
+		return err
+	}
+	if answered > asked && t.ignores(string(id)) {
+		return errIgnored
+	}
+	*term = answered
+	return nil
 }
 
 // EncodePeer implements raft.Transport. An address is a member's name.

@@ -108,7 +108,9 @@ type rotation struct {
 // every few logs begins without any dishonest member.
 func (t *rotation) open(now time.Time, s observation, sealed uint64) {
 	t.out = choose(s.members, s.faults, sealed)
-	t.active, t.next, t.until = now, now.Add(turnFor*t.beat), now.Add(excludedFor*t.beat)
+	t.active = now
+	t.next = now.Add(turnFor * t.beat)
+	t.until = now.Add(excludedFor * t.beat)
 }
 
 // step updates the exclusion. It is called about once per heartbeat.
@@ -123,7 +125,9 @@ func (t *rotation) step(now time.Time, s observation) {
 	case s.requested && turn != t.turn && !now.Before(t.next):
 		t.out = choose(s.members, max(s.faults, 1), turn)
 		t.turn = turn
-		t.active, t.from, t.until = now, now.Add(handOverFor*t.beat), now.Add(excludedFor*t.beat)
+		t.active = now
+		t.from = now.Add(handOverFor * t.beat)
+		t.until = now.Add(excludedFor * t.beat)
 	// The excluded members may be needed, because another is down or the members' clocks disagree about the turn.
 	case now.Sub(t.active) >= leaderlessFor*t.beat, now.After(t.until):
 		t.out = nil

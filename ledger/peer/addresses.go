@@ -83,7 +83,9 @@ func (n *Network) Learn(list []ledger.Announcement) {
 func (n *Network) Announce() error {
 	now := ledger.MillisOf(n.now())
 	n.mu.Lock()
-	held, address, cert := n.announced[n.self], n.ownAddress(), n.cert
+	held := n.announced[n.self]
+	address := n.ownAddress()
+	cert := n.cert
 	n.mu.Unlock()
 	key := cert.Leaf.RawSubjectPublicKeyInfo
 	unchanged := held.Address == address && held.URL == n.url

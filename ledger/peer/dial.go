@@ -36,7 +36,8 @@ func (n *Network) reach(ctx context.Context, protocol, member string, proved boo
 // dial tries a member's addresses in turn.
 func (n *Network) dial(ctx context.Context, protocol, member string, proved bool) (*Conn, error) {
 	n.mu.Lock()
-	key, addresses := n.keys[member], n.addressesOf(member)
+	key := n.keys[member]
+	addresses := n.addressesOf(member)
 	if protocol == Exchange {
 		key = n.exchangeKey(member)
 	}
@@ -118,11 +119,7 @@ func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 		member = ""
 	}
 	c := &Conn{Conn: tls.Client(raw, cfg), peer: member, protocol: to.protocol, n: n, raw: raw}
-	err = c.HandshakeContext(ctx)
-	if got := c.ConnectionState().NegotiatedProtocol; err == nil && got != to.protocol {
-		err = fmt.Errorf("it answers with protocol %q, not %q", got, to.protocol)
-	}
-	if err != nil {
+	if err := c.negotiate(ctx); err != nil {
 		_ = raw.Close()
 		n.forget(raw)
 		return nil, err
@@ -133,6 +130,17 @@ func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 		n.open[raw] = to
 	}
 	return c, nil
+}
+
+// negotiate performs a client's TLS handshake, and checks that the server has agreed to the connection's protocol.
+func (c *Conn) negotiate(ctx context.Context) error {
+	if err := c.HandshakeContext(ctx); err != nil {
+		return err
+	}
+	if got := c.ConnectionState().NegotiatedProtocol; got != c.protocol {
+		return fmt.Errorf("it answers with protocol %q, not %q", got, c.protocol)
+	}
+	return nil
 }
 
 // checkAnnounced refuses to connect to this machine or to a link-local address that another member has announced. It

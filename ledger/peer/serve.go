@@ -22,7 +22,8 @@ func (n *Network) Serve(l net.Listener) error {
 	handshakes := share.NewConnections(allHandshakes) // the connections that are not authenticated yet
 	for {
 		raw, err := l.Accept()
-		switch t := interface{ Temporary() bool }(nil); {
+		var t interface{ Temporary() bool }
+		switch {
 		case n.ctx.Err() != nil:
 			if err == nil {
 				_ = raw.Close()

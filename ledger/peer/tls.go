@@ -76,10 +76,13 @@ func (n *Network) clientTLS(protocol, key string) *tls.Config {
 		InsecureSkipVerify:     true, // there is no CA and no name to verify; VerifyConnection compares the key
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			got, err := keyOf(cs)
-			if err == nil && got != key {
-				err = fmt.Errorf("the server presented key %s, which is not that member's key", n.describe(got))
+			if err != nil {
+				return err
 			}
-			return err
+			if got != key {
+				return fmt.Errorf("the server presented key %s, which is not that member's key", n.describe(got))
+			}
+			return nil
 		},
 	}
 }

@@ -37,7 +37,8 @@ const (
 )
 
 func (s AdmissionState) String() string {
-	if names := [...]string{"pending", "completed", "withdrawn", "superseded", "lapsed"}; s <= AdmissionLapsed {
+	names := [...]string{"pending", "completed", "withdrawn", "superseded", "lapsed"}
+	if s <= AdmissionLapsed {
 		return names[s]
 	}
 	return fmt.Sprintf("state %d", uint64(s))

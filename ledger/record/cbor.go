@@ -47,7 +47,7 @@ func (w *keyWire) append(b []byte) []byte {
 	pairs := byte(1)
 	b = append(b, fastcbor.Map)
 	pair := func(key byte) {
-		pairs = pairs + 1
+		pairs++
 		b = append(b, key)
 	}
 	if !w.HolderID.IsZero() {
@@ -70,9 +70,11 @@ func (w *keyWire) append(b []byte) []byte {
 		pair(5)
 		b = fastcbor.AppendBytes(fastcbor.AppendUint(append(b, fastcbor.Array|8), w.Activation.LogIndex),
 			w.Activation.By[:])
-		b = append(w.Activation.EntryStatus.append(b), fastcbor.True)
-		if !w.Activation.Independent {
-			b[len(b)-1] = fastcbor.False
+		b = w.Activation.EntryStatus.append(b)
+		if w.Activation.Independent {
+			b = append(b, fastcbor.True)
+		} else {
+			b = append(b, fastcbor.False)
 		}
 	}
 	if w.Retired {
@@ -164,7 +166,8 @@ func (p *Publication) DecodeCanonical(data []byte) bool {
 	for _, to := range [][]byte{p.Key[:], p.Owner[:], p.Device[:], p.TBS[:], p.DER[:], p.Endorser[:]} {
 		r.Fixed(to)
 	}
-	p.Published, p.NotAfter = ledger.Millis(r.Uint()), ledger.Millis(r.Uint())
+	p.Published = ledger.Millis(r.Uint())
+	p.NotAfter = ledger.Millis(r.Uint())
 	p.Batch = r.Bytes()
 	return r.Done()
 }

@@ -103,15 +103,23 @@ func NewCertIDs(get Getter, name, keyBits, serial []byte, index uint64) ([]Recor
 func FindCertID(get Getter, alg uint8, nameHash, keyHash, serial []byte) (index uint64, found bool, err error) {
 	var r CertID
 	if len(serial) >= minRandomSerial {
-		if found, err := get.Into(KindCertID, SerialKey(serial), &r); err != nil || !found {
-			return 0, false, err // a CertIDKey record exists only if the SerialKey record does
+		found, err := get.Into(KindCertID, SerialKey(serial), &r)
+		if err != nil {
+			return 0, false, err
+		}
+		if !found {
+			return 0, false, nil // a CertIDKey record exists only if the SerialKey record does
 		}
 		if r.matches(alg, hashCertID(nameHash, keyHash, serial)) {
 			return r.LogIndex, true, nil
 		}
 	}
-	if found, err := get.Into(KindCertID, CertIDKey(alg, nameHash, keyHash, serial), &r); err != nil || !found {
+	found, err = get.Into(KindCertID, CertIDKey(alg, nameHash, keyHash, serial), &r)
+	if err != nil {
 		return 0, false, err
+	}
+	if !found {
+		return 0, false, nil
 	}
 	return r.LogIndex, true, nil
 }

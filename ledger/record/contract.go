@@ -53,8 +53,12 @@ func CallRightKey(key ledger.Hash, name string) []byte { return append(key[:], n
 func ReadSource(get Getter, parts []ledger.Hash) (source []byte, err error) {
 	for _, id := range parts {
 		var part ledger.Source
-		if found, err := get.Into(KindSource, id[:], &part); err != nil || !found {
+		found, err := get.Into(KindSource, id[:], &part)
+		if err != nil {
 			return nil, err
+		}
+		if !found {
+			return nil, nil
 		}
 		if ledger.Sum(part.Text) != id {
 			return nil, fmt.Errorf("%w: source part %x has another hash", ErrBadRecord, id)
@@ -76,8 +80,12 @@ type Contract struct {
 // ReadContract returns the record of a contract, or nil.
 func ReadContract(get Getter, name string) (*Contract, error) {
 	c := new(Contract)
-	if found, err := get.Into(KindContract, ContractKey(name, nil), c); err != nil || !found {
+	found, err := get.Into(KindContract, ContractKey(name, nil), c)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	return c, nil
 }

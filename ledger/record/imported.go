@@ -99,10 +99,12 @@ func (c *MainChunk) Update(number uint64, next ledger.Chunk, continuations ledge
 // if the certificate has expired, or if it or its status was lost.
 func (c ImportedCertificate) Status(get Getter, now ledger.Millis) (ledger.Status, error) {
 	var chunk MainChunk
-	_, err := get.Into(KindMainChunk, MainChunkKey(c.LogIndex), &chunk)
-	entry := ledger.EntryPosition{Index: c.LogIndex, BlockTime: c.Published, Log: c.Log, Cosigned: c.Cosigned}
-	if err != nil || chunk.Position().Covers(entry) != nil {
+	if _, err := get.Into(KindMainChunk, MainChunkKey(c.LogIndex), &chunk); err != nil {
 		return ledger.NoStatus, err
+	}
+	entry := ledger.EntryPosition{Index: c.LogIndex, BlockTime: c.Published, Log: c.Log, Cosigned: c.Cosigned}
+	if chunk.Position().Covers(entry) != nil {
+		return ledger.NoStatus, nil
 	}
 	status := chunk.Statuses.Get(c.LogIndex)
 	if status == ledger.Good &&

@@ -212,10 +212,13 @@ func (k *Key) Encode() []byte {
 func ReadPublication(get Getter, index uint64) (*Publication, error) {
 	var p Publication
 	found, err := get.Into(KindPublication, PublicationKey(index), &p)
-	if err == nil && (!found || p.LogIndex != index) {
-		err = fmt.Errorf("%w: entry %d has no publication record", ErrBadRecord, index)
+	if err != nil {
+		return nil, err
 	}
-	return &p, err
+	if !found || p.LogIndex != index {
+		return nil, fmt.Errorf("%w: entry %d has no publication record", ErrBadRecord, index)
+	}
+	return &p, nil
 }
 
 // ReadKey returns the Key with the given id, or nil if there is none. A key id finds only a proven record; use
@@ -223,8 +226,11 @@ func ReadPublication(get Getter, index uint64) (*Publication, error) {
 // status.
 func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 	raw, err := get(KindKey, key[:])
-	if err != nil || raw == nil {
+	if err != nil {
 		return nil, err
+	}
+	if raw == nil {
+		return nil, nil
 	}
 	var w keyWire
 	if !w.decodeUsual(raw) {
@@ -264,7 +270,9 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 			s.Cause = p.LogIndex
 			s.Since = p.Published
 		}
-		k.Owner, k.Device = p.Owner, p.Device // the same in all publications of a key
+		// The owner and the device are the same in all publications of a key.
+		k.Owner = p.Owner
+		k.Device = p.Device
 		k.Certificates[i] = CertificateInfo{
 			LogIndex:    p.LogIndex,
 			TBS:         p.TBS,
@@ -320,8 +328,12 @@ func ReadOperatorCertificate(
 	get Getter, index uint64, revocations func(target []byte) ([]BulkRevocation, error),
 ) (*OperatorCertificate, error) {
 	c := new(OperatorCertificate)
-	if found, err := get.Into(KindOperator, PublicationKey(index), c); err != nil || !found {
+	found, err := get.Into(KindOperator, PublicationKey(index), c)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	if c.LogIndex != index {
 		return nil, fmt.Errorf("%w: the operator certificate stored for entry %d names entry %d",

@@ -45,8 +45,11 @@ type Getter func(kind Kind, key []byte) ([]byte, error)
 // [ErrBadRecord].
 func (get Getter) Into(kind Kind, key []byte, v any) (bool, error) {
 	raw, err := get(kind, key)
-	if err != nil || raw == nil {
+	if err != nil {
 		return false, err
+	}
+	if raw == nil {
+		return false, nil
 	}
 	if err := ledger.Decode(raw, v); err != nil {
 		return false, fmt.Errorf("reading a %q record: %w: %w", kind, ErrBadRecord, err)

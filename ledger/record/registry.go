@@ -144,11 +144,19 @@ type ReaderKey struct {
 func ReadReader(get Getter, id ledger.Hash, now ledger.Millis) (*ReaderKey, error) {
 	var k RegisteredKey
 	var owner Org
-	if found, err := get.Into(KindRegistry, id[:], &k); !found {
+	found, err := get.Into(KindRegistry, id[:], &k)
+	if err != nil {
 		return nil, err
 	}
-	if found, err := get.Into(KindOrg, k.Owner[:], &owner); !found {
+	if !found {
+		return nil, nil
+	}
+	found, err = get.Into(KindOrg, k.Owner[:], &owner)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	repairs := owner.Repairing && k.Role != KeyRoleGovernance
 	if owner.State != ledger.OrgActive && !repairs {

@@ -75,12 +75,18 @@ func HeldID(get Getter, key ledger.Hash, holder ledger.OrgID) (id ledger.Hash, f
 // certificate's key, or nil. Call [Key.ApplyBulkRevocations] on the result before reading a status.
 func ReadKeyOf(get Getter, name ledger.CertificateName) (*Key, error) {
 	proven, err := ReadKey(get, name.Key)
-	if err != nil || proven != nil && proven.Certificate(name.Certificate) != nil {
-		return proven, err
+	if err != nil {
+		return nil, err
+	}
+	if proven != nil && proven.Certificate(name.Certificate) != nil {
+		return proven, nil
 	}
 	unproven, err := ReadUnprovenKeyOf(get, name.Certificate)
-	if err != nil || unproven != nil {
-		return unproven, err
+	if err != nil {
+		return nil, err
+	}
+	if unproven != nil {
+		return unproven, nil
 	}
 	return proven, nil
 }
@@ -88,12 +94,19 @@ func ReadKeyOf(get Getter, name ledger.CertificateName) (*Key, error) {
 // ReadUnprovenKeyOf returns the unproven Key that lists the certificate whose SHA-256 is der, or nil.
 func ReadUnprovenKeyOf(get Getter, der ledger.Hash) (*Key, error) {
 	var id ledger.Hash
-	if found, err := get.Into(KindUnprovenDER, der[:], &id); err != nil || !found {
+	found, err := get.Into(KindUnprovenDER, der[:], &id)
+	if err != nil {
 		return nil, err
 	}
+	if !found {
+		return nil, nil
+	}
 	k, err := ReadKey(get, id)
-	if err == nil && (k == nil || k.Certificate(der) == nil) {
+	if err != nil {
+		return nil, err
+	}
+	if k == nil || k.Certificate(der) == nil {
 		return nil, fmt.Errorf("%w: key record %x does not list certificate %x", ErrBadRecord, id, der)
 	}
-	return k, err
+	return k, nil
 }

@@ -104,12 +104,13 @@ func appendGroup(out []byte, file io.ReaderAt, group int) ([]byte, error) {
 	in := flate.NewReader(io.NewSectionReader(file, int64(binary.BigEndian.Uint32(offset[:])), MaxFile))
 	for range groupSize {
 		var length [2]byte
-		_, err := io.ReadFull(in, length[:])
-		if n := int(binary.BigEndian.Uint16(length[:])); err == nil {
-			out = append(append(out, length[:]...), make([]byte, n)...)
-			_, err = io.ReadFull(in, out[len(out)-n:])
+		if _, err := io.ReadFull(in, length[:]); err != nil {
+			return nil, fmt.Errorf("decompressing group %d: %w", group, err)
 		}
-		if err != nil {
+		n := int(binary.BigEndian.Uint16(length[:]))
+		out = append(out, length[:]...)
+		out = append(out, make([]byte, n)...)
+		if _, err := io.ReadFull(in, out[len(out)-n:]); err != nil {
 			return nil, fmt.Errorf("decompressing group %d: %w", group, err)
 		}
 	}

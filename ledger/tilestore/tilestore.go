@@ -8,7 +8,6 @@ package tilestore
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -243,14 +242,18 @@ func (t *Store) complete(tiles []durablefs.File) error {
 	}
 	err := t.writeFiles(tiles)
 	compressing.Wait()
-	if err = cmp.Or(err, errors.Join(errs...)); err == nil {
-		err = t.writeFiles(bundles)
-	}
 	if err != nil {
 		return fmt.Errorf("writing tiles: %w", err)
 	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("writing tiles: %w", err)
+	}
+	if err := t.writeFiles(bundles); err != nil {
+		return fmt.Errorf("writing tiles: %w", err)
+	}
 	t.mu.Lock()
-	t.number, t.entries = t.number+uint64(n), slices.Clone(t.entries[n*tlog.TileWidth:])
+	t.number += uint64(n)
+	t.entries = slices.Clone(t.entries[n*tlog.TileWidth:])
 	clear(t.fresh)
 	t.mu.Unlock()
 	// A crash at this point leaves the same entries in both the old edge file and the full bundle, which recoverEdge

@@ -111,11 +111,11 @@ func parseNote(note []byte) (Checkpoint, []Signature, error) {
 func ParseBody(body []byte) (Checkpoint, error) {
 	text, ok := strings.CutSuffix(string(body[:min(len(body), MaxNote)]), "\n")
 	c, err := parseBody(text)
-	if err == nil && (!ok || c.Body() != string(body)) {
-		err = errors.New("the encoding is not canonical")
-	}
 	if err != nil {
 		return Checkpoint{}, reason.New(reason.BadCheckpoint, "%v", err)
+	}
+	if !ok || c.Body() != string(body) {
+		return Checkpoint{}, reason.New(reason.BadCheckpoint, "the encoding is not canonical")
 	}
 	return c, nil
 }

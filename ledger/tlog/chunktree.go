@@ -137,8 +137,8 @@ func (t *ChunkTree) descend(i uint64, visit func(sibling Hash)) Hash {
 		} else {
 			visit(node.left.hash)
 			node = node.right
-			n = n - k
-			i = i - k
+			n -= k
+			i -= k
 		}
 	}
 	return node.hash

@@ -72,7 +72,8 @@ type policyParser struct {
 }
 
 func (p *policyParser) line(words []string) error {
-	switch keyword, args := words[0], words[1:]; keyword {
+	keyword, args := words[0], words[1:]
+	switch keyword {
 	case "log":
 		return p.log(args)
 	case "witness":

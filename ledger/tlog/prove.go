@@ -54,8 +54,7 @@ func (p *Prover) InclusionProof(r TileReader, index, size uint64) ([]Hash, error
 	}
 	tree := newTiledTree(r, size)
 	var path []Hash
-	lo := uint64(0)
-	hi := size
+	lo, hi := uint64(0), size
 	for hi-lo > 1 {
 		mid := lo + split(hi-lo)
 		var sibling Hash
@@ -97,8 +96,7 @@ func ConsistencyProof(r TileReader, old, size uint64) ([]Hash, error) {
 	}
 	// This is the RFC's SUBPROOF(m, D[lo:hi], b), unrolled from the root down. Unlike m, old is an absolute size. The
 	// flag b is true while lo is 0.
-	lo := uint64(0)
-	hi := size
+	lo, hi := uint64(0), size
 	for old != hi {
 		mid := lo + split(hi-lo)
 		var err error

@@ -44,7 +44,8 @@ func OpenTileTree(r TileReader, size uint64) (*TileTree, error) {
 		t.partial[level] = append(make([]byte, 0, TileWidth*sha256.Size), data...)
 		// Each set bit of width corresponds to a complete subtree in the tile. The highest bit is the leftmost subtree.
 		for bit := tileHeight - 1; bit >= 0; bit-- {
-			if n := sha256.Size << bit; width>>bit&1 == 1 {
+			if width>>bit&1 == 1 {
+				n := sha256.Size << bit
 				t.frontier.edge[tileHeight*level+bit] = hashesRoot(data[:n])
 				data = data[n:]
 			}

@@ -26,14 +26,14 @@ func VerifyInclusion(path []Hash, index, size uint64, leaf, root Hash) error {
 			h = NodeHash(p, h)
 			// A last node without a sibling moves up a level and keeps its hash.
 			for at&1 == 0 && at != 0 {
-				at = at >> 1
-				last = last >> 1
+				at >>= 1
+				last >>= 1
 			}
 		} else {
 			h = NodeHash(h, p)
 		}
-		at = at >> 1
-		last = last >> 1
+		at >>= 1
+		last >>= 1
 	}
 	if last != 0 {
 		return reason.New(reason.NotIncluded, "a path of %d hashes is too short for leaf %d of %d",
@@ -66,8 +66,8 @@ func VerifyConsistency(path []Hash, old, size uint64, oldRoot, newRoot Hash) err
 
 	at, last := old-1, size-1 // as in VerifyInclusion, for the last leaf of the old tree
 	shift := bits.TrailingZeros64(old)
-	at = at >> shift
-	last = last >> shift
+	at >>= shift
+	last >>= shift
 	start := oldRoot // root of the old tree's last complete subtree, which is oldRoot if old is a power of two
 	if at != 0 {
 		if len(path) == 0 {
@@ -86,14 +86,14 @@ func VerifyConsistency(path []Hash, old, size uint64, oldRoot, newRoot Hash) err
 			oldHash = NodeHash(p, oldHash)
 			newHash = NodeHash(p, newHash)
 			for at&1 == 0 && at != 0 {
-				at = at >> 1
-				last = last >> 1
+				at >>= 1
+				last >>= 1
 			}
 		} else {
 			newHash = NodeHash(newHash, p)
 		}
-		at = at >> 1
-		last = last >> 1
+		at >>= 1
+		last >>= 1
 	}
 	if last != 0 {
 		return fmt.Errorf("verifying consistency: the path is too short from %d to %d leaves", old, size)

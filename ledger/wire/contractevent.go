@@ -70,8 +70,11 @@ func describeCall(c *ledger.Call, op *ledger.OpEntry) *Call {
 		}
 	}
 	if e := op.Effects.Call; e != nil {
-		out.Version, out.Submitter, out.Result, out.Writes, out.Work = e.Version, e.Submitter, ValueJSON(e.Result),
-			e.Writes, e.Work
+		out.Version = e.Version
+		out.Submitter = e.Submitter
+		out.Result = ValueJSON(e.Result)
+		out.Writes = e.Writes
+		out.Work = e.Work
 		for _, event := range e.Events {
 			out.Events = append(out.Events, CallEvent{event.Name, ValueJSON(event.Value)})
 		}

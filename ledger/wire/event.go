@@ -160,10 +160,11 @@ func Describe(index uint64, entry []byte) (Event, error) {
 		out.Transaction, err = describeTx(index, e.Tx)
 	case e.Epoch != nil:
 		out.Kind = "epoch"
-		var h *ledger.Header
-		if h, err = e.Epoch.Header.Decode(); err == nil {
-			out.Epoch = &Epoch{h.Height, JSONTime(h.Time), e.Epoch.First}
+		h, err := e.Epoch.Header.Decode()
+		if err != nil {
+			return out, fmt.Errorf("entry %d: %w", index, err)
 		}
+		out.Epoch = &Epoch{h.Height, JSONTime(h.Time), e.Epoch.First}
 	case e.Write != nil:
 		out.Write = describeWrite(e.Write)
 	case e.Opening != nil:
@@ -270,7 +271,8 @@ func (out *Event) describeLifecycle(step ledger.LifecycleStep, op *ledger.OpEntr
 		event.Device = hex.EncodeToString(e.Device[:])
 	}
 	if e.Owner != nil {
-		event.Owner, event.Holder = e.Owner.String(), e.Owner.String()
+		event.Owner = e.Owner.String()
+		event.Holder = e.Owner.String()
 	}
 	if e.HolderID != nil {
 		event.Holder = e.HolderID.String()
@@ -283,7 +285,8 @@ func (out *Event) describeLifecycle(step ledger.LifecycleStep, op *ledger.OpEntr
 	case *ledger.Transfer:
 		evidence = a.Evidence
 	case *ledger.Activate:
-		evidence, event.Independent = a.Attested, a.Frees(e)
+		evidence = a.Attested
+		event.Independent = a.Frees(e)
 	case *ledger.Retire:
 		evidence = a.Evidence
 	case *ledger.Return:

@@ -30,9 +30,9 @@ func Verify(note []byte, st *state.State) (v *tlog.Verified, err error) {
 	if electors == after {
 		return v, err
 	}
-	w, err2 := VerifyBy(after, note)
-	if err2 == nil && (err != nil || w.Time > v.Time) {
-		return w, nil
+	renewed, renewedErr := VerifyBy(after, note)
+	if renewedErr == nil && (err != nil || renewed.Time > v.Time) {
+		return renewed, nil
 	}
 	return v, err
 }

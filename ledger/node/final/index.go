@@ -215,8 +215,11 @@ func after(prefix []byte) []byte {
 // final reads the Final record. It returns nil if the index was never initialised.
 func (s *index) final() (*layout.Final, error) {
 	raw, err := s.Get([]byte(layout.FinalKey))
-	if err != nil || raw == nil {
+	if err != nil {
 		return nil, err
+	}
+	if raw == nil {
+		return nil, nil
 	}
 	return layout.ParseFinal(raw)
 }

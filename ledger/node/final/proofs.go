@@ -3,7 +3,6 @@ package final
 import (
 	"errors"
 	"fmt"
-	"sort"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -51,15 +50,21 @@ func (v *View) cause(index uint64, s ledger.Status) (*ledger.StatusCause, error)
 		return nil, nil
 	}
 	at, err := v.causeIndex(index)
-	if err != nil || at == index {
+	if err != nil {
 		return nil, err
+	}
+	if at == index {
+		return nil, nil
 	}
 	entry, err := v.entry(at)
 	if err != nil {
 		return nil, err
 	}
 	path, err := v.prover.InclusionProof(v.tiles, at, v.Head.Size)
-	return &ledger.StatusCause{Index: at, Entry: entry, Path: path}, err
+	if err != nil {
+		return nil, err
+	}
+	return &ledger.StatusCause{Index: at, Entry: entry, Path: path}, nil
 }
 
 // causeIndex returns the log index of the entry that set the status at index, or index itself if the status never
@@ -82,14 +87,19 @@ func (v *View) causeIndex(index uint64) (uint64, error) {
 		}
 		return index, nil
 	}
-	if c, err := record.ReadOperatorCertificate(v.Record, index, record.Getter(v.Record).BulkRevocations); err != nil {
+	c, err := record.ReadOperatorCertificate(v.Record, index, record.Getter(v.Record).BulkRevocations)
+	if err != nil {
 		return 0, err
-	} else if c != nil {
+	}
+	if c != nil {
 		return c.Cause, nil
 	}
 	k, err := record.ReadKey(v.Record, p.Key)
-	if err != nil || k == nil {
+	if err != nil {
 		return index, err
+	}
+	if k == nil {
+		return index, nil
 	}
 	if err := k.ApplyBulkRevocations(record.Getter(v.Record).BulkRevocations); err != nil {
 		return 0, err
@@ -120,8 +130,11 @@ func (v *View) recorded(id ledger.Hash, rec record.Tx) (ledger.Result, error) {
 // addOutcomes completes the recorded verdicts of accepted calls from their entries.
 func (v *View) addOutcomes(tx *ledger.TxEntry, verdicts []ledger.Verdict) error {
 	env, err := ledger.ParseEnvelope(tx.Envelope, ledger.ForLedger)
-	if err != nil || env.Tx.Work == 0 {
+	if err != nil {
 		return err
+	}
+	if env.Tx.Work == 0 {
+		return nil
 	}
 	for i, verdict := range verdicts {
 		if verdict.Code != reason.Accepted {
@@ -162,12 +175,19 @@ func (v *View) LogOfEpoch(index uint64) (uint64, error) {
 
 // BlockWith returns the block that has the entry at index, or the newest block if none has it.
 func (v *View) BlockWith(index uint64) (b record.Block, err error) {
-	read := func(height int) bool {
-		if err == nil {
-			_, err = record.Getter(v.Record).Into(record.KindHeight, state.Uint64Key(uint64(height)), &b)
+	get := record.Getter(v.Record)
+	lo, hi := uint64(0), v.Head.Height
+	for lo < hi {
+		mid := (lo + hi) / 2
+		if _, err := get.Into(record.KindHeight, state.Uint64Key(mid), &b); err != nil {
+			return b, err
 		}
-		return b.Epoch >= index
+		if b.Epoch < index {
+			lo = mid + 1
+		} else {
+			hi = mid
+		}
 	}
-	read(sort.Search(int(v.Head.Height), read))
+	_, err = get.Into(record.KindHeight, state.Uint64Key(lo), &b)
 	return b, err
 }

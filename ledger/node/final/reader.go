@@ -1,7 +1,6 @@
 package final
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,8 +88,11 @@ func (r *Reader) Tile(ctx context.Context, t tlog.Tile) ([]byte, error) {
 // CompressedBundle returns a full entry bundle as a gzip stream, or ledger.ErrNotFound if it is not final.
 func (r *Reader) CompressedBundle(ctx context.Context, number uint64) ([]byte, error) {
 	h, err := r.Head(ctx)
-	if err != nil || number >= h.Size/tlog.TileWidth {
-		return nil, cmp.Or(err, ledger.ErrNotFound)
+	if err != nil {
+		return nil, err
+	}
+	if number >= h.Size/tlog.TileWidth {
+		return nil, ledger.ErrNotFound
 	}
 	return r.tiles.Compressed(number)
 }
@@ -129,7 +131,8 @@ func (r *Reader) Status(ctx context.Context, index uint64) (ledger.StatusAnswer,
 	if err != nil {
 		return ledger.StatusAnswer{}, err
 	}
-	x.Chunk, x.Path = chunk[:], v.State.Chunks().Path(x.Number)
+	x.Chunk = chunk[:]
+	x.Path = v.State.Chunks().Path(x.Number)
 	if x.Path == nil {
 		x.Path = []ledger.Hash{}
 	}
@@ -230,8 +233,11 @@ func (r *Reader) Until(ctx context.Context, enough func(ledger.Head) bool) error
 	for {
 		changed := r.Changed() // before reading the head, so that no change is missed
 		h, err := r.Head(ctx)
-		if err != nil || enough(h) {
+		if err != nil {
 			return err
+		}
+		if enough(h) {
+			return nil
 		}
 		select {
 		case <-changed:

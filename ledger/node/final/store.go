@@ -3,7 +3,6 @@
 package final
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -59,7 +58,10 @@ func Create(cfg Config, genesis *state.Executed) error {
 	if err != nil {
 		return fmt.Errorf("creating the tiles: %w", err)
 	}
-	if err := errors.Join(t.Append(genesis.Entries), t.Close()); err != nil {
+	if err := t.Append(genesis.Entries); err != nil {
+		return errors.Join(err, t.Close())
+	}
+	if err := t.Close(); err != nil {
 		return err
 	}
 	x, err := openIndex(cfg.FS, cfg.Dir, cfg.Log)
@@ -69,14 +71,19 @@ func Create(cfg Config, genesis *state.Executed) error {
 	st := genesis.State
 	f := &layout.Final{Version: layout.FinalVersion, Size: st.Size(), Root: st.Root(), Header: st.Channel().Header,
 		Checkpoint: []byte{}}
-	return errors.Join(x.commit([]*commit.Pending{{Executed: genesis}}, f), x.db.Close())
+	err = x.commit([]*commit.Pending{{Executed: genesis}}, f)
+	return errors.Join(err, x.db.Close())
 }
 
 // Open locks the directory, and returns its store with the stored state and the index's Final record. Readers see
 // nothing until the caller publishes a checkpoint.
 func Open(cfg Config) (*Store, *state.State, *layout.Final, error) {
-	if ok, err := durablefs.Exists(cfg.FS, path.Join(cfg.Dir, layout.Genesis)); err != nil || !ok {
-		return nil, nil, nil, cmp.Or(err, ErrNotInitialised)
+	initialised, err := durablefs.Exists(cfg.FS, path.Join(cfg.Dir, layout.Genesis))
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if !initialised {
+		return nil, nil, nil, ErrNotInitialised
 	}
 	lock, err := cfg.FS.Lock(path.Join(cfg.Dir, layout.Lock))
 	if durable.Unreadable(err) {
@@ -105,8 +112,12 @@ func (s *Store) load() (st *state.State, f *layout.Final, err error) {
 	if s.index, err = openIndex(s.cfg.FS, s.cfg.Dir, s.cfg.Log); err != nil {
 		return nil, nil, err
 	}
-	if f, err = s.index.final(); err != nil || f == nil {
-		return nil, nil, cmp.Or(err, ErrNotInitialised)
+	f, err = s.index.final()
+	if err != nil {
+		return nil, nil, err
+	}
+	if f == nil {
+		return nil, nil, ErrNotInitialised
 	}
 	if s.tiles, err = tilestore.Open(s.cfg.FS, s.cfg.Dir, path.Join(s.cfg.Dir, layout.Log(0)), f.Size); err != nil {
 		return nil, nil, fmt.Errorf("opening the tiles at size %d: %w", f.Size, err)

@@ -94,18 +94,29 @@ func (v *View) Record(kind record.Kind, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var value []byte
-	found := it.SeekPrefixGE(state.Key(kind, key)) // with Pebble's default comparer, the prefix is the whole key
-	if err = it.Error(); found && err == nil {
-		value, err = it.ValueAndErr()
-		value = append([]byte{}, value...)
-	}
+	value, err := seekValue(it, state.Key(kind, key))
 	if err != nil {
 		_ = it.Close() // returns the same error
 		return nil, fmt.Errorf("reading a record of kind %c from the index: %w", kind, err)
 	}
 	v.keep(near, it)
 	return value, nil
+}
+
+// seekValue returns a copy of a key's value, or nil if the key is absent.
+func seekValue(it *pebble.Iterator, key []byte) ([]byte, error) {
+	found := it.SeekPrefixGE(key) // with Pebble's default comparer, the prefix is the whole key
+	if err := it.Error(); err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, nil
+	}
+	value, err := it.ValueAndErr()
+	if err != nil {
+		return nil, err
+	}
+	return append([]byte{}, value...), nil
 }
 
 func (v *View) seeker(near section) (*pebble.Iterator, error) {
@@ -155,10 +166,11 @@ func (s scanner) Get(key []byte) ([]byte, error) {
 func (s scanner) Scan(kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		for rec, err := range records(s.view.snap, kind, prefix, after) {
-			if err == nil {
-				err = s.ctx.Err()
+			if err != nil {
+				yield(rec, err)
+				return
 			}
-			if !yield(rec, err) {
+			if !yield(rec, s.ctx.Err()) {
 				return
 			}
 		}
