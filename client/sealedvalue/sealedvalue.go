@@ -112,7 +112,8 @@ func (c *Client) Seal(ctx context.Context, purpose string, content []byte, recip
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(recipients, []string{h.Sender})))) {
 		r := Recipient{Organisation: name}
-		if err := get(ctx, c.Ledger, "current/"+name, &r.Key); errors.Is(err, ledger.ErrNotFound) {
+		err := get(ctx, c.Ledger, "current/"+name, &r.Key)
+		if errors.Is(err, ledger.ErrNotFound) {
 			return Ref{}, reason.New(reason.NoEncryptionKey, "%s has not published an encryption key", name)
 		}
 		if err != nil {
