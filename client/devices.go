@@ -136,6 +136,7 @@ func (c *Client) HeldDevice(ctx context.Context, key ledger.Hash, holder ledger.
 	return d, nil
 }
 
+// fetchHeldDevice is HeldDevice for one source. It returns nil if that source reports no such device.
 func fetchHeldDevice(ctx context.Context, c *Client, key ledger.Hash, holder ledger.OrgID) (*Device, error) {
 	ctx = WithAnnounced(ctx) // The records only say where to look.
 	id, found, err := record.HeldID(record.GetterOf(ctx, c), key, holder)

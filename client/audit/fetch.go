@@ -220,7 +220,10 @@ func (a *Auditor) halt(t *remoteTiles, note []byte, v *tlog.Verified, u *invalid
 	if err := a.copy.write(a.alarms.staged); err != nil {
 		return err
 	}
-	return errors.Join(errHalted, a.alarms.flush())
+	if err := a.alarms.flush(); err != nil {
+		return errors.Join(errHalted, err)
+	}
+	return errHalted
 }
 
 func codeOf(err error) reason.Code {

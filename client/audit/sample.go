@@ -245,7 +245,7 @@ func (m *recordingVerifier) Verify(note []byte) (*tlog.Verified, error) {
 }
 
 // checkProofTree checks the tree of a status proof against the copy. If they are not shown to be consistent, it raises
-// an alarm and returns the problem.
+// an alarm and returns the problem. Otherwise it returns nil.
 func (r *round) checkProofTree(
 	ctx context.Context, tiles *remoteTiles, by *recordingVerifier, proof []byte,
 ) (*problem, error) {

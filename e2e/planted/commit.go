@@ -91,7 +91,7 @@ var commitBugs = []bug{
 		"TestRecoverRegressions"},
 	{"no-block-by-its-hash", "a member fetches the start block of an opening if it lacks it",
 		"ledger/commit/opening.go",
-		[]edit{{"				m.moveToStart(p.Decoded.Start, log)\n			} else", "			} else"}},
+		[]edit{{"				m.moveToStart(p.Decoded.Start, log)\n			case", "			case"}},
 		"ledger/commit", "TestOpeningAtMissingBlock"},
 	{"first-opening-stays", "an unverifiable opening does not block a better one", "ledger/commit/opening.go",
 		[]edit{{" || m.verifier.openingRank(in) > m.verifier.openingRank(old) {", " {"}}, "ledger/commit",

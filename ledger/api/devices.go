@@ -145,7 +145,7 @@ func (x historyReader) operatorCertificates(key ledger.Hash) ([]wire.Publication
 }
 
 // findOperator looks for an operator certificate by its SHA-256. If there is one, it notes in out whether the device's
-// key is blocklisted, and returns the certificate's status.
+// key is blocklisted, and returns the certificate's status. Otherwise it returns nil.
 func (x historyReader) findOperator(out *wire.CertificateHistory, der ledger.Hash) (*record.CertificateInfo, error) {
 	get := record.GetterOf(x.ctx, x.reader)
 	index, found, err := record.FindOperatorCertificate(get, der)

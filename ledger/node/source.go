@@ -49,7 +49,7 @@ func (s *source) read(from *state.State, most int) ([][]byte, error) {
 		most = defaultPart
 	}
 	var logEntries [][]byte
-	whole := 0 // whole counts the entries up to the last block boundary
+	whole := 0 // the number of entries up to the last block boundary
 	bytes := 0
 	late := func() bool { return !s.until.IsZero() && time.Now().After(s.until) }
 	for at := from.Size(); at < s.target.Size &&

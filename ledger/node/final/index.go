@@ -120,6 +120,7 @@ func (p pebbleLog) Errorf(f string, a ...any) { p.log.Error("index", "msg", fmt.
 // Fatalf panics. Pebble requires that it does not return.
 func (p pebbleLog) Fatalf(f string, a ...any) { panic(fmt.Errorf("the index failed: "+f, a...)) }
 
+// get returns a copy of a value, or nil if the key is absent.
 func get(r pebble.Reader, key []byte) ([]byte, error) {
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
