@@ -53,10 +53,13 @@ func (d *Daemon) watchCertificate() error {
 	d.Go(func(ctx context.Context) {
 		Every(ctx, d.Log, "load the new TLS certificate", reloadInterval, func(context.Context) error {
 			changed, err := c.reload()
+			if err != nil {
+				return err
+			}
 			if changed {
 				d.Log.Info("using the renewed certificate", "not_after", d.Certificate().Leaf.NotAfter)
 			}
-			return err
+			return nil
 		})
 	})
 	return nil
@@ -108,7 +111,8 @@ func (f TLSFiles) read() (*tls.Certificate, error) {
 	if !ok || !public.Equal(key.Public()) {
 		return nil, fmt.Errorf("%s is not the key of %s", keystore.Redact(f.Key), f.Certificate)
 	}
-	pair.PrivateKey, pair.SupportedSignatureAlgorithms = key, keystore.TLSSchemes(key)
+	pair.PrivateKey = key
+	pair.SupportedSignatureAlgorithms = keystore.TLSSchemes(key)
 	return pair, nil
 }
 

@@ -22,7 +22,8 @@ func (p *Port) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	p.metrics.connections.Inc()
-	c, peer := &conn{Conn: raw, raw: raw, port: p}, addressOf(raw.RemoteAddr().String())
+	c := &conn{Conn: raw, raw: raw, port: p}
+	peer := addressOf(raw.RemoteAddr().String())
 	c.occupy(peer)
 	if p.proxies.method(peer) == ProxyProtocol {
 		// The first Read waits for the header, so that a silent connection does not hold up the others.

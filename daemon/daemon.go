@@ -95,12 +95,13 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	d.readiness.stopping = d.stopping
 	d.setMetrics(opts.Within)
 	d.setReminders(opts.Within)
-	err := d.watchCertificate()
-	if err == nil && opts.Within == nil {
-		err = d.openMonitor(opts.Ready)
-	}
-	if err != nil {
+	if err := d.watchCertificate(); err != nil {
 		return nil, errors.Join(err, d.Stop())
+	}
+	if opts.Within == nil {
+		if err := d.openMonitor(opts.Ready); err != nil {
+			return nil, errors.Join(err, d.Stop())
+		}
 	}
 	return d, nil
 }
@@ -144,7 +145,10 @@ func (d *Daemon) openMonitor(ready http.Handler) error {
 		return err
 	}
 	// The monitor stays up while the requests on the other listeners finish.
-	d.OnClose(func() error { port.shutDown(time.Second); return nil })
+	d.OnClose(func() error {
+		port.shutDown(time.Second)
+		return nil
+	})
 	port.serve(mux)
 	d.MonitorAddr = port.Addr()
 	return nil

@@ -58,12 +58,15 @@ func Watch(ctx context.Context, log *slog.Logger, what string, interval time.Dur
 	now := time.Now
 	failing := func(float64) {}
 	if d, ok := ctx.Value(daemonKey{}).(*Daemon); ok {
-		now, failing = d.Now, d.failing.WithLabelValues(what).Set
+		now = d.Now
+		failing = d.failing.WithLabelValues(what).Set
 	}
 	var retry time.Duration // 0 while step works
 	var warned time.Time
 	for {
-		began, wall, seen := time.Now(), now().Round(0), version()
+		began := time.Now()
+		wall := now().Round(0)
+		seen := version()
 		err := runStep(ctx, log, what, failing, step)
 		if ctx.Err() != nil {
 			return

@@ -71,12 +71,19 @@ func (d *Daemon) Listen(l Listener, handler http.Handler) (net.Addr, error) {
 func (d *Daemon) Accept(l Listener, serve func(*Port, net.Conn)) (net.Addr, error) {
 	return d.add(l, func(p *Port) {
 		p.accepted.Go(func() {
-			for running := d.awaitStart(); running; running = d.stopping.Err() == nil {
-				if c, err := p.Accept(); err == nil {
+			if !d.awaitStart() {
+				return
+			}
+			for {
+				c, err := p.Accept()
+				if err == nil {
 					p.accepted.Go(func() { serve(p, c) })
 				} else if Sleep(d.stopping, 100*time.Millisecond) {
 					// The error may pass, like a lack of file descriptors.
 					d.Log.Error("cannot accept a connection", "listener", l.Name, "error", err)
+				}
+				if d.stopping.Err() != nil {
+					return
 				}
 			}
 		})

@@ -55,10 +55,10 @@ func ReadConfig(path string, cfg File) error {
 		return err
 	}
 	dir, err := filepath.Abs(filepath.Dir(path))
-	if err == nil {
-		err = ParseConfig(data, dir, cfg)
-	}
 	if err != nil {
+		return input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	if err := ParseConfig(data, dir, cfg); err != nil {
 		return input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	return nil

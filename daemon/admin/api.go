@@ -187,7 +187,9 @@ func Named[T any](
 ) string {
 	if _, err := find(ctx, name); err == nil {
 		Target(ctx, kind+":"+name, details...)
-	} else if c, ok := ctx.Value(callKey{}).(*call); ok {
+		return name
+	}
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		c.named = Event{Target: kind + ":" + name, Detail: strings.Join(details, " ")}
 	}
 	return name

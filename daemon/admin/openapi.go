@@ -58,7 +58,9 @@ func (api *API) describe() object {
 
 // schemaOf returns the schema of the JSON that encoding/json writes for a type. outer has the structs that contain it.
 func schemaOf(t reflect.Type, outer []reflect.Type) object {
-	switch kind, pointer := t.Kind(), reflect.PointerTo(t); {
+	kind := t.Kind()
+	pointer := reflect.PointerTo(t)
+	switch {
 	case kind == reflect.Pointer:
 		schema := schemaOf(t.Elem(), outer)
 		if schema["type"] != nil { // OpenAPI 3.0.3 allows nullable only with a type.

@@ -56,21 +56,7 @@ func (api *API) serve(
 		ctx, c.cancel = context.WithCancelCause(limited)
 	}
 	c.event = Event{Admin: c.caller.Name, Action: route.Action}
-	var out any
-	var err error = reason.New(reason.AdminRoleMissing, "%s needs the role %s", c.caller.Name, route.Role)
-	if c.caller.Has(route.Role) {
-		err = decode(w, r, in)
-	}
-	if err == nil && !route.reads() && api.cfg.AdmitChange != nil {
-		err = api.cfg.AdmitChange(route)
-	}
-	if err == nil && !route.reads() {
-		c.event.Started = true
-		err = api.cfg.Record(ctx, c.event)
-	}
-	if err == nil {
-		out, err = do(ctx)
-	}
+	out, err := api.perform(ctx, w, r, route, in, do)
 	if err != nil || !route.Polled {
 		err = api.recordResult(ctx, route, c, err)
 	}
@@ -85,6 +71,34 @@ func (api *API) serve(
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(out) // The client may be gone.
+}
+
+// perform checks and decodes a request, records the intent of a change, and calls do.
+func (api *API) perform(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, route Route, in any,
+	do func(context.Context) (any, error),
+) (any, error) {
+	c := ctx.Value(callKey{}).(*call)
+	if !c.caller.Has(route.Role) {
+		return nil, reason.New(reason.AdminRoleMissing, "%s needs the role %s", c.caller.Name, route.Role)
+	}
+	if err := decode(w, r, in); err != nil {
+		return nil, err
+	}
+	if route.reads() {
+		return do(ctx)
+	}
+
+	if api.cfg.AdmitChange != nil {
+		if err := api.cfg.AdmitChange(route); err != nil {
+			return nil, err
+		}
+	}
+	c.event.Started = true
+	if err := api.cfg.Record(ctx, c.event); err != nil {
+		return nil, err
+	}
+	return do(ctx)
 }
 
 // Indeterminate reports whether a change that has ended with err may still have taken effect. That is the case if the
@@ -126,10 +140,13 @@ func decode(w http.ResponseWriter, r *http.Request, v any) error {
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return reason.New(reason.TooLarge, "the request has more than %d bytes", maxRequest)
 	}
-	if err == nil && len(body) > 0 {
-		err = input.StrictJSON(body, v)
-	}
 	if err != nil {
+		return reason.New(reason.BadRequest, "%v", err)
+	}
+	if len(body) == 0 {
+		return nil
+	}
+	if err := input.StrictJSON(body, v); err != nil {
 		return reason.New(reason.BadRequest, "%v", err)
 	}
 	return nil

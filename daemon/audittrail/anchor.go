@@ -100,22 +100,27 @@ func (c Connection) Latest(ctx context.Context) (a Anchor, _ error) {
 	}
 	v, err := nodes.Contracts().Get(ctx, Contract, c.key())
 	if err != nil {
-		v, err = c.askEach(ctx, nodes)
-	}
-	if v == nil {
-		return a, err
+		var found bool
+		v, found, err = c.askEach(ctx, nodes)
+		if err != nil {
+			return a, err
+		}
+		if !found {
+			return a, nil
+		}
 	}
 	encoded, err := contract.ValueToJSON(v.Value)
 	if err != nil {
 		return a, err
 	}
 	a.AsOf = v.AsOf
-	return a, json.Unmarshal(encoded, &a)
+	err = json.Unmarshal(encoded, &a)
+	return a, err
 }
 
 // askEach reads the trail's value from one node after another. Nothing proves that a value does not exist, so askEach
-// returns nil without an error only if no node has the value, and either all nodes or f+1 members say so.
-func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.Value, error) {
+// reports an absence only if no node has the value, and either all nodes or f+1 members say so.
+func (c Connection) askEach(ctx context.Context, nodes *client.Client) (_ *client.Value, found bool, _ error) {
 	ctx = client.WithAnnounced(ctx) // One announced node cannot establish an absence here.
 	var absent client.Witnesses
 	var failure error
@@ -127,7 +132,7 @@ func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.
 		cancel()
 		switch code, _ := reason.CodeOf(err); {
 		case err == nil:
-			return v, nil
+			return v, true, nil
 		case code != reason.UnknownContract && !errors.Is(err, ledger.ErrNotFound):
 			failure = err
 		case by.NotFound:
@@ -135,20 +140,25 @@ func (c Connection) askEach(ctx context.Context, nodes *client.Client) (*client.
 		}
 	}
 	if absent.Enough() {
-		return nil, nil
+		return nil, false, nil
 	}
-	return nil, failure
+	return nil, false, failure
 }
 
 // History implements Ledger.
 func (c Connection) History(ctx context.Context) iter.Seq2[Anchor, error] {
 	return func(yield func(Anchor, error) bool) {
 		for e, err := range c.Client.Contracts().KeyHistory(ctx, Contract, c.key()) {
-			var a Anchor
-			if err == nil {
-				err = json.Unmarshal(e.Write.Value, &a)
+			if err != nil {
+				yield(Anchor{}, err)
+				return
 			}
-			if !yield(a, err) || err != nil {
+			var a Anchor
+			if err := json.Unmarshal(e.Write.Value, &a); err != nil {
+				yield(a, err)
+				return
+			}
+			if !yield(a, nil) {
 				return
 			}
 		}

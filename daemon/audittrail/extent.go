@@ -23,10 +23,13 @@ func ExtentOf(ctx context.Context, db *sql.DB) (Extent, error) {
 	}
 	heads, err := store.Collect(ctx, db, func(h *Head) []any { return []any{&h.Chain, &h.Size} },
 		`SELECT id, size FROM audit_chains`)
+	if err != nil {
+		return e, store.Wrap("reading the audit trail", err)
+	}
 	for _, h := range heads {
 		e.Sizes[h.Chain] = h.Size
 	}
-	return e, store.Wrap("reading the audit trail", err)
+	return e, nil
 }
 
 // Contains reports whether e has every record of other.
@@ -52,6 +55,8 @@ func (e Extent) RevocationsBeyond(ctx context.Context, db *sql.DB) ([]Record, er
 		},
 		`SELECT chain, sequence, time, action, target FROM audit_records WHERE result = $1 AND (`+verbs+`)
 		ORDER BY time, chain, sequence`, OK)
-	return slices.DeleteFunc(records, func(r Record) bool { return r.Sequence <= e.Sizes[r.Chain] }),
-		store.Wrap("reading the audit trail", err)
+	if err != nil {
+		return nil, store.Wrap("reading the audit trail", err)
+	}
+	return slices.DeleteFunc(records, func(r Record) bool { return r.Sequence <= e.Sizes[r.Chain] }), nil
 }

@@ -1,7 +1,6 @@
 package audittrail
 
 import (
-	"cmp"
 	"context"
 	"crypto/hmac"
 	"errors"
@@ -93,11 +92,14 @@ func NewKeeper(ctx context.Context, t *Trail, cfg KeeperConfig) (*Keeper, error)
 func once[Out any](f func(context.Context) (Out, error)) func(context.Context, []struct{}) ([]Out, error) {
 	return func(ctx context.Context, waiting []struct{}) ([]Out, error) {
 		out, err := f(ctx)
+		if err != nil {
+			return nil, err
+		}
 		all := make([]Out, len(waiting))
 		for i := range all {
 			all[i] = out
 		}
-		return all, err
+		return all, nil
 	}
 }
 
@@ -152,13 +154,7 @@ func (k *Keeper) Hurry(ctx context.Context) {
 
 // Close anchors the remaining records, if the ledger answers soon.
 func (k *Keeper) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), anchorWait)
-	defer cancel()
-	heads, err := k.unanchored(ctx, k.current().latest)
-	if len(heads) > 0 && k.Err() == nil {
-		err = k.Anchor(ctx)
-	}
-	if err != nil {
+	if err := k.anchorRemaining(); err != nil {
 		k.trail.cfg.Logger.Warn("cannot anchor the audit trail before stopping; the next instance will", "error", err)
 	}
 	k.rounds.Stop()
@@ -166,12 +162,29 @@ func (k *Keeper) Close() error {
 	return nil
 }
 
+// anchorRemaining anchors the records that have no anchor yet, unless the database has been restored.
+func (k *Keeper) anchorRemaining() error {
+	ctx, cancel := context.WithTimeout(context.Background(), anchorWait)
+	defer cancel()
+	heads, err := k.unanchored(ctx, k.current().latest)
+	if err != nil {
+		return err
+	}
+	if len(heads) == 0 || k.Err() != nil {
+		return nil
+	}
+	return k.Anchor(ctx)
+}
+
 // Ready is like Err, but also fails until the first attempt to anchor has ended.
 func (k *Keeper) Ready() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err := k.view.err(); err != nil || k.settled {
+	if err := k.view.err(); err != nil {
 		return err
+	}
+	if k.settled {
+		return nil
 	}
 	return errors.New("the service is anchoring its audit trail")
 }
@@ -183,8 +196,8 @@ func (k *Keeper) Failing() bool {
 	return k.failing
 }
 
-// round repeats step until the ledger covers the trail. With accept, its first anchor accepts a restore.
-func (k *Keeper) round(ctx context.Context, accept bool) (err error) {
+// round anchors until the ledger covers the trail. With accept, its first anchor accepts a restore.
+func (k *Keeper) round(ctx context.Context, accept bool) error {
 	k.anchoring.Lock()
 	defer k.anchoring.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
@@ -193,19 +206,7 @@ func (k *Keeper) round(ctx context.Context, accept bool) (err error) {
 	k.next = k.trail.cfg.Now().Add(k.cfg.Interval)
 	k.mu.Unlock()
 
-	for more := true; more && err == nil; {
-		more, err = k.step(ctx, accept)
-		if code, _ := reason.CodeOf(err); code == notNewest { // Another instance was faster, or the node is behind.
-			select {
-			case <-ctx.Done():
-			case <-time.After(200 * time.Millisecond):
-				more = true
-				err = nil
-			}
-		} else {
-			accept = false
-		}
-	}
+	err := k.catchUp(ctx, accept)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if code, _ := reason.CodeOf(err); code != reason.RestoreNotPending {
@@ -215,11 +216,36 @@ func (k *Keeper) round(ctx context.Context, accept bool) (err error) {
 	return err
 }
 
+// catchUp calls step until no more anchors are needed.
+func (k *Keeper) catchUp(ctx context.Context, accept bool) error {
+	for {
+		more, err := k.step(ctx, accept)
+		if code, _ := reason.CodeOf(err); code == notNewest { // Another instance was faster, or the node is behind.
+			select {
+			case <-ctx.Done():
+				return err
+			case <-time.After(200 * time.Millisecond):
+				continue
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if !more {
+			return nil
+		}
+		accept = false
+	}
+}
+
 // step adds at most one anchor, and reports whether more are needed.
 func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 	latest, s, err := k.compare(ctx)
-	if err != nil || k.cfg.Frozen {
+	if err != nil {
 		return false, err
+	}
+	if k.cfg.Frozen {
+		return false, nil
 	}
 	switch restored := k.Err() != nil; {
 	case accept && !restored:
@@ -230,8 +256,11 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 		latest.Heads = nil // The database may lack their records.
 	}
 	heads, err := k.unanchored(ctx, latest)
-	if err != nil || len(heads) == 0 && !accept {
+	if err != nil {
 		return false, err
+	}
+	if len(heads) == 0 && !accept {
+		return false, nil
 	}
 	list := make([]any, len(heads))
 	for i, h := range heads {
@@ -257,11 +286,14 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 	if lost { // The chains of the lost anchors need new ones.
 		_, err = k.writer.Exec(ctx, `UPDATE audit_chains SET anchored = size - 1 WHERE anchored >= size AND time >= $1`,
 			time.Unix(latest.Time, 0).Add(-maxClockSkew).UnixMilli())
+		if err != nil {
+			return false, err
+		}
 	}
-	if err == nil {
-		_, _, err = k.compare(ctx)
+	if _, _, err := k.compare(ctx); err != nil {
+		return false, err
 	}
-	return lost || len(heads) == maxHeads, err
+	return lost || len(heads) == maxHeads, nil
 }
 
 // call submits an anchor. The log records every refusal, so call does not repeat one soon.
@@ -287,10 +319,14 @@ func (k *Keeper) unanchored(ctx context.Context, latest Anchor) (heads []Head, _
 		Head
 		mac []byte
 	}
-	own, covered := k.trail.newest(), k.current().own
+	own := k.trail.newest()
+	covered := k.current().own
 	rows, err := store.Collect(ctx, k.reads,
 		func(r *row) []any { return []any{&r.Chain, &r.From, &r.Size, &r.Hash, &r.Time, &r.mac} },
 		`SELECT id, anchored, size, hash, time, mac FROM audit_chains WHERE size > anchored ORDER BY time DESC`)
+	if err != nil {
+		return nil, err
+	}
 	mine := own.head()
 	for _, r := range rows {
 		switch {
@@ -309,7 +345,7 @@ func (k *Keeper) unanchored(ctx context.Context, latest Anchor) (heads []Head, _
 		heads[i].From = max(h.From, latest.size(h.Chain))
 	}
 	heads = slices.DeleteFunc(heads, func(h Head) bool { return h.From >= h.Size })
-	return heads[:min(len(heads), maxHeads)], err
+	return heads[:min(len(heads), maxHeads)], nil
 }
 
 // saw remembers an anchor if it covers more of this process's chain than the earlier ones.
@@ -365,13 +401,20 @@ func (k *Keeper) Purge(ctx context.Context) error {
 	heads, err := store.Collect(ctx, k.reads, func(h *Head) []any { return []any{&h.Chain, &h.Size} },
 		`SELECT chain, MAX(size) FROM audit_anchors WHERE keep_until < $1 AND time < $2 GROUP BY chain`,
 		now.UnixMilli(), now.Add(-k.cfg.Retention).UnixMilli())
+	if err != nil {
+		return err
+	}
 	for _, h := range heads {
-		err = cmp.Or(err, k.writer.Drain(ctx, `DELETE FROM audit_records WHERE chain = $1 AND sequence IN
+		err := k.writer.Drain(ctx, `DELETE FROM audit_records WHERE chain = $1 AND sequence IN
 			(SELECT sequence FROM audit_records WHERE chain = $1 AND sequence <= $2 ORDER BY sequence LIMIT 500)`,
-			h.Chain, h.Size))
-		if err == nil {
-			_, err = k.writer.Exec(ctx, `DELETE FROM audit_anchors WHERE chain = $1 AND size <= $2`, h.Chain, h.Size)
+			h.Chain, h.Size)
+		if err != nil {
+			return err
+		}
+		_, err = k.writer.Exec(ctx, `DELETE FROM audit_anchors WHERE chain = $1 AND size <= $2`, h.Chain, h.Size)
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

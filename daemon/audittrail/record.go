@@ -90,7 +90,8 @@ func Split(ctx context.Context, e Event) (parts []Event) {
 	change := cmp.Or(e.Change, ChangeOf(ctx), NewChange())
 	for len(e.Detail) > maxField {
 		part := e
-		part.Detail, e.Detail = e.Detail[:maxField-len(mark)]+mark, mark+e.Detail[maxField-len(mark):]
+		part.Detail = e.Detail[:maxField-len(mark)] + mark
+		e.Detail = mark + e.Detail[maxField-len(mark):]
 		parts = append(parts, part)
 		e.Change = fmt.Sprintf("%s+%d", change, len(parts))
 	}
@@ -149,8 +150,11 @@ func (h Hash) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, h[:])
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (h *Hash) UnmarshalText(text []byte) error {
 	parsed, err := ledger.ParseHash(string(text))
+	if err != nil {
+		return err
+	}
 	*h = Hash(parsed)
-	return err
+	return nil
 }
 
 // Scan implements sql.Scanner. A damaged column becomes a wrong hash, which verification reports.

@@ -144,6 +144,9 @@ func (k *Keeper) mark(ctx context.Context, tx *store.Tx, v view) error {
 	marked, err := tx.Row(`UPDATE audit_state SET lost_to = $1, lost_from = CASE WHEN lost_to > 0 THEN lost_from
 		ELSE (SELECT COALESCE(MAX(time), 0) FROM audit_chains WHERE time <= $1) END
 		WHERE lost_to < $1 AND accepted <= $2 RETURNING lost_from`, []any{v.lostTo, v.latest.Number}, &from)
+	if err != nil {
+		return err
+	}
 	if marked {
 		k.trail.Record(tx, Event{Action: "restore.detect", Result: reason.Of(reason.DatabaseRestored).Slug,
 			Detail: "missing " + periodOf(from, v.lostTo).String()})
@@ -151,7 +154,7 @@ func (k *Keeper) mark(ctx context.Context, tx *store.Tx, v view) error {
 			return k.cfg.OnRestore(ctx, tx)
 		}
 	}
-	return err
+	return nil
 }
 
 // compare reads the newest anchor and checks that the database has its records. The ledger is read first, so the
@@ -168,11 +171,14 @@ func (k *Keeper) compare(ctx context.Context) (Anchor, state, error) {
 	}
 	var lostTo int64
 	if a.Number > s.anchor {
-		if lostTo, err = k.missing(ctx, a, s); err == nil && lostTo == 0 {
-			err = k.note(ctx, a)
-		}
+		lostTo, err = k.missing(ctx, a, s)
 		if err != nil {
 			return a, s, err
+		}
+		if lostTo == 0 {
+			if err := k.note(ctx, a); err != nil {
+				return a, s, err
+			}
 		}
 	}
 	k.update(func(v *view) {
@@ -193,7 +199,7 @@ func (k *Keeper) compare(ctx context.Context) (Anchor, state, error) {
 // An instance stores each anchor before it makes the next, so only the newest one can be unknown to the database.
 func (k *Keeper) missing(ctx context.Context, a Anchor, s state) (int64, error) {
 	base := a.Previous
-	newest := int64(0)
+	var newest int64
 	if a.RestoredTo != nil {
 		base = *a.RestoredTo
 	}

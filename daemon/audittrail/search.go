@@ -72,7 +72,8 @@ func (t *Trail) Search(ctx context.Context, f Filter, cursor string, limit int) 
 func (f Filter) fields() *store.Where {
 	where := new(store.Where)
 	for _, field := range [][2]string{{"actor", f.Actor}, {"action", f.Action}, {"target", f.Target}} {
-		switch column, text := field[0], field[1]; {
+		column, text := field[0], field[1]
+		switch {
 		case column == "actor" && text == Admins:
 			where.And(`substr(actor, 1, 6) = 'admin:'`)
 		case strings.HasSuffix(text, ":") || strings.HasSuffix(text, "."):
@@ -163,10 +164,13 @@ func (t *Trail) read(ctx context.Context, where string, limit int, args ...any) 
 	},
 		fmt.Sprintf(`SELECT chain, sequence, time, actor, action, target, result, detail, previous, hash, change
 			FROM audit_records r WHERE %s LIMIT %d`, where, limit), args...)
+	if err != nil {
+		return nil, err
+	}
 	for i := range records {
 		records[i].Time = records[i].Time.UTC()
 	}
-	return records, err
+	return records, nil
 }
 
 // A Header begins an export. It says what the export claims to cover.

@@ -62,19 +62,32 @@ func New(ctx context.Context, cfg Config) (*Trail, error) {
 	}
 	t := &Trail{cfg: cfg}
 	t.writes = store.NewBatcher(t.writeBatch)
-	var err1, err2, err3, err4 error
-	t.key, err4 = cfg.Secrets.Key(ctx, "audit-chains")
-	t.insert, err1 = cfg.DB.PrepareContext(ctx,
-		`INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
-		detail, previous, hash, change) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`)
-	t.begin, err2 = cfg.DB.PrepareContext(ctx,
-		`INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)`)
-	t.extend, err3 = cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4, mac = $5
-		WHERE id = $1 AND hash = $6`)
-	if err := cmp.Or(err1, err2, err3, err4); err != nil {
+	if err := t.open(ctx); err != nil {
 		return nil, fmt.Errorf("opening the audit trail: %w", err)
 	}
 	return t, nil
+}
+
+// open loads the key of the chains and prepares the statements.
+func (t *Trail) open(ctx context.Context) (err error) {
+	t.key, err = t.cfg.Secrets.Key(ctx, "audit-chains")
+	if err != nil {
+		return err
+	}
+	t.insert, err = t.cfg.DB.PrepareContext(ctx,
+		`INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
+		detail, previous, hash, change) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`)
+	if err != nil {
+		return err
+	}
+	t.begin, err = t.cfg.DB.PrepareContext(ctx,
+		`INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)`)
+	if err != nil {
+		return err
+	}
+	t.extend, err = t.cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4, mac = $5
+		WHERE id = $1 AND hash = $6`)
+	return err
 }
 
 // Record adds an event to a transaction of store.Transact. The event is recorded if and only if the transaction
@@ -126,13 +139,16 @@ type pending struct {
 // Commit implements store.Committer.
 func (p *pending) Commit(tx *store.Tx) error {
 	records, err := p.trail.commit(tx, p.events)
+	if err != nil {
+		return err
+	}
 	for _, r := range records {
 		p.trail.cfg.Logger.LogAttrs(tx.Context(), slog.LevelInfo, "audit", slog.String("actor", r.Actor),
 			slog.String("action", r.Action), slog.String("target", r.Target), slog.String("result", r.Result),
 			slog.String("detail", r.Detail), slog.String("chain", r.Chain), slog.Int64("sequence", r.Sequence),
 			slog.String("change", r.Change), slog.String("hash", r.Hash.String()))
 	}
-	return err
+	return nil
 }
 
 // newest returns the newest committed record of this process's chain, or the zero record.
@@ -154,7 +170,8 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	old := t.newest()
 	records := link(old, events, time.UnixMilli(t.cfg.Now().UnixMilli()))
 	head := records[len(records)-1]
-	move, args := t.begin, []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli(), t.mac(head.head())}
+	move := t.begin
+	args := []any{head.Chain, head.Sequence, head.Hash[:], head.Time.UnixMilli(), t.mac(head.head())}
 	if old.Sequence > 0 {
 		move = t.extend
 		args = append(args, old.Hash[:])

@@ -6,7 +6,6 @@ package audittrail
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -41,7 +40,10 @@ func (a Anchor) archive() (hash Hash, united bool) {
 // WriteArchive saves all anchors of a trail in a directory. The ledger must accept no further ones.
 func WriteArchive(ctx context.Context, l Ledger, dir string) error {
 	latest, err := l.Latest(ctx)
-	if err := cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	return durable.Write(filepath.Join(dir, ArchiveName), 0o600, func(file io.Writer) error {
@@ -98,7 +100,10 @@ func (t *Trail) Continue(ctx context.Context, dir string, cfg KeeperConfig) erro
 		return err
 	}
 	defer k.Close()
-	return cmp.Or(k.Anchor(ctx), k.Err())
+	if err := k.Anchor(ctx); err != nil {
+		return err
+	}
+	return k.Err()
 }
 
 // Archived is a Ledger whose history goes on with the anchors from before uniting.

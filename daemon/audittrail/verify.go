@@ -151,11 +151,11 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 	first := true
 	var open []*Gap // the gaps that include the anchor at hand
 	for a, err := range l.History(ctx) {
-		if err == nil && first && a.Number < latest.Number {
-			err = errors.New("the node's history of the anchors is out of date; try again")
-		}
 		if err != nil {
 			return nil, err
+		}
+		if first && a.Number < latest.Number {
+			return nil, errors.New("the node's history of the anchors is out of date; try again")
 		}
 		first = false
 		_, report.LacksArchive = a.archive()
@@ -240,7 +240,7 @@ func (c *chainCheck) add(r Record, report *Report) {
 	case r.Sequence-1 > c.purgeable && (c.promises != nil || previous > 0):
 		report.problem(r.Chain, "records %d to %d were removed", max(previous, c.purgeable)+1, r.Sequence-1)
 	default: // Retention has purged the link to the earlier records.
-		report.Unanchored = report.Unanchored + c.tail
+		report.Unanchored += c.tail
 		c.tail = 0
 	}
 	if r.sum() != r.Hash {
@@ -252,7 +252,7 @@ func (c *chainCheck) add(r Record, report *Report) {
 			"later anchors leave out the records from %d on; they are forged, or the chain was changed", r.Sequence)
 	}
 	c.last = r
-	c.tail = c.tail + 1
+	c.tail++
 	for _, p := range c.promises[r.Sequence] {
 		c.tail = 0
 		if p.Hash != r.Hash {

@@ -1,7 +1,6 @@
 package quota
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -25,6 +24,9 @@ type Lister interface {
 func OfAllowances(ctx context.Context, records Lister, id ledger.OrgID, org *record.Org, name string,
 	now time.Time) ([]daemon.Quota, error) {
 	u, err := readAllowances(ctx, records, id[:], org, now)
+	if err != nil {
+		return nil, err
+	}
 	quotas := []daemon.Quota{
 		{Kind: "organisation_bytes", Name: name, Used: u.own, Limit: org.Allowance()},
 		{Kind: "device_bytes", Name: name, Used: u.devices, Limit: org.Allowance()},
@@ -33,7 +35,7 @@ func OfAllowances(ctx context.Context, records Lister, id ledger.OrgID, org *rec
 		member := daemon.Quota{Kind: "member_bytes", Name: name, Used: u.member, Limit: state.MemberAllowance}
 		quotas = append(quotas, member)
 	}
-	return quotas, err
+	return quotas, nil
 }
 
 // UsedAllowance returns how many bytes the fullest of an organisation's own keys and accounts has used. It does not
@@ -53,8 +55,11 @@ func readAllowances(ctx context.Context, records Lister, ids []byte, org *record
 	now time.Time) (use allowanceUse, _ error) {
 	prefix := slices.Concat([]byte(state.AllowancePrefix), ids)
 	for rec, err := range records.Records(ctx, record.KindUsage, prefix, nil) {
+		if err != nil {
+			return use, fmt.Errorf("reading the allowance of %s: %w", org.Name, err)
+		}
 		var u record.Usage
-		if err := cmp.Or(err, ledger.Decode(rec.Value, &u)); err != nil {
+		if err := ledger.Decode(rec.Value, &u); err != nil {
 			return use, fmt.Errorf("reading the allowance of %s: %w", org.Name, err)
 		}
 		account, ok := state.AccountOf(rec.Key)

@@ -3,7 +3,6 @@
 package quota
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -18,11 +17,14 @@ func OfOrganisation(
 	get record.Getter, id ledger.OrgID, org *record.Org, name string, now time.Time,
 ) ([]daemon.Quota, error) {
 	u, err := usage(get, id[:], now)
+	if err != nil {
+		return nil, err
+	}
 	return []daemon.Quota{
 		{Kind: "organisation_daily", Name: name, Used: u.Published, Limit: org.QuotaDay},
 		{Kind: "organisation_total", Name: name, Used: u.Total, Limit: org.QuotaTotal},
 		{Kind: "organisation_work", Name: name, Used: u.Work, Limit: ledger.DailyWork},
-	}, err
+	}, nil
 }
 
 // OfKey returns the quotas of a line key, a service key or a governance key, under the given name. Other keys have
@@ -34,22 +36,26 @@ func OfKey(
 		return nil, nil
 	}
 	u, err := usage(get, id[:], now)
+	if err != nil {
+		return nil, err
+	}
 	if key.Line == nil {
 		return []daemon.Quota{
 			{Kind: "governance_texts", Name: name, Used: u.Published, Limit: ledger.MaxDailyTexts},
 			{Kind: "governance_work", Name: name, Used: u.Work, Limit: ledger.DailyWork},
-		}, err
+		}, nil
 	}
 	var owner record.Org
-	_, ownerErr := get.Into(record.KindOrg, key.Owner[:], &owner)
+	if _, err := get.Into(record.KindOrg, key.Owner[:], &owner); err != nil {
+		return nil, err
+	}
 	day, _ := key.Line.Quotas(&owner.Organisation)
 	quotas := []daemon.Quota{
 		{Kind: "key_daily", Name: name, Used: u.Published, Limit: key.Line.QuotaDay},
 		{Kind: "key_total", Name: name, Used: u.Total, Limit: key.Line.QuotaTotal},
 		{Kind: "key_suspensions", Name: name, Used: u.Suspended, Limit: day},
 	}
-	return slices.DeleteFunc(quotas, func(q daemon.Quota) bool { return q.Limit == ledger.OwnerQuota }),
-		errors.Join(err, ownerErr)
+	return slices.DeleteFunc(quotas, func(q daemon.Quota) bool { return q.Limit == ledger.OwnerQuota }), nil
 }
 
 // OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
@@ -65,12 +71,13 @@ func OfCAs(
 		}
 	}
 	for _, ca := range cas {
-		if key := keys[ca.Key]; ca.LogIndex >= reset {
-			all++
-			if !ca.Retired() && ca.NotAfter >= now.Unix() &&
-				(key == nil || !key.Countersigned(org)) {
-				inUse++
-			}
+		if ca.LogIndex < reset {
+			continue
+		}
+		all++
+		key := keys[ca.Key]
+		if !ca.Retired() && ca.NotAfter >= now.Unix() && (key == nil || !key.Countersigned(org)) {
+			inUse++
 		}
 	}
 	return []daemon.Quota{
@@ -82,8 +89,11 @@ func OfCAs(
 // usage reads a usage record. The ledger resets the daily counts only at the first use on another day.
 func usage(get record.Getter, id []byte, now time.Time) (u record.Usage, err error) {
 	_, err = get.Into(record.KindUsage, id, &u)
+	if err != nil {
+		return u, err
+	}
 	if u.Day != ledger.MillisOf(now).Day() {
 		u = record.Usage{Total: u.Total}
 	}
-	return u, err
+	return u, nil
 }

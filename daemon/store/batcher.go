@@ -81,22 +81,27 @@ func (b *Batcher[In, Out]) Stop() {
 // work processes batches until no item is waiting.
 func (b *Batcher[In, Out]) work() {
 	for batch := b.take(); len(batch) > 0; batch = b.take() {
-		in := make([]In, len(batch))
+		out, err := b.processJobs(batch)
 		for i, j := range batch {
-			in[i] = j.in
-		}
-		var out []Out
-		err := b.ctx.Err()
-		if err == nil {
-			out, err = b.process(b.ctx, in)
-		}
-		for i, j := range batch {
-			if j.err = err; err == nil {
+			j.err = err
+			if err == nil {
 				j.out = out[i]
 			}
 			close(j.done)
 		}
 	}
+}
+
+// processJobs returns the results of one batch, unless the batcher's context has ended.
+func (b *Batcher[In, Out]) processJobs(batch []*job[In, Out]) ([]Out, error) {
+	if err := b.ctx.Err(); err != nil {
+		return nil, err
+	}
+	in := make([]In, len(batch))
+	for i, j := range batch {
+		in[i] = j.in
+	}
+	return b.process(b.ctx, in)
 }
 
 func (b *Batcher[In, Out]) take() []*job[In, Out] {

@@ -68,7 +68,7 @@ func Terms(names ...string) (terms []string) {
 			letter := unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit)
 			if words < maxWords && (i == 0 || han || letter && !inWord) {
 				terms = append(terms, Term(name[i:]))
-				words = words + 1
+				words++
 			}
 			inWord = letter && !han
 		}

@@ -52,11 +52,14 @@ func checkpoint(ctx context.Context, writer *sql.Conn) error {
 	if err := writer.QueryRowContext(ctx, `PRAGMA busy_timeout`).Scan(&usual); err != nil {
 		return err
 	}
-	_, limitErr := writer.ExecContext(ctx, `PRAGMA busy_timeout = 250`)
+	if _, err := writer.ExecContext(ctx, `PRAGMA busy_timeout = 250`); err != nil {
+		return err
+	}
 	err := writer.QueryRowContext(ctx, `PRAGMA wal_checkpoint(TRUNCATE)`).Scan(&busy, &frames, &moved)
+	// The connection returns to the pool, so it needs its usual timeout after a failure too.
 	_, resetErr := writer.ExecContext(ctx, fmt.Sprint(`PRAGMA busy_timeout = `, usual))
 	if busy != 0 {
 		err = errors.New("another process is reading the database")
 	}
-	return errors.Join(limitErr, err, resetErr)
+	return errors.Join(err, resetErr)
 }

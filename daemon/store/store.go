@@ -77,9 +77,11 @@ type millisColumn time.Time
 
 func (c *millisColumn) Scan(value any) error {
 	var millis sql.NullInt64
-	err := millis.Scan(value)
+	if err := millis.Scan(value); err != nil {
+		return err
+	}
 	*c = millisColumn(time.UnixMilli(millis.Int64))
-	return err
+	return nil
 }
 
 // Nullable turns an empty string into NULL.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -68,7 +67,11 @@ func (t *Tx) StatementContext() context.Context { return t.statementCtx }
 func (t *Tx) Err() error { return t.err }
 
 // Fail treats err like the failure of a statement, unless it is nil.
-func (t *Tx) Fail(err error) { t.err = cmp.Or(t.err, err) }
+func (t *Tx) Fail(err error) {
+	if t.err == nil {
+		t.err = err
+	}
+}
 
 func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
 	stmt = t.prepared[query]
@@ -80,8 +83,11 @@ func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
 	}
 	if stmt != nil {
 		stmt = t.StmtContext(t.ctx, stmt)
-	} else if stmt, err = t.PrepareContext(t.ctx, query); err != nil {
-		return nil, err
+	} else {
+		stmt, err = t.PrepareContext(t.ctx, query)
+		if err != nil {
+			return nil, err
+		}
 	}
 	t.prepared[query] = stmt
 	return stmt, nil
@@ -90,13 +96,15 @@ func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
 // Exec runs a statement and returns the number of rows that it changed. After a failure, every further call returns
 // the same error and so does Transact. A caller may therefore leave the error to Transact.
 func (t *Tx) Exec(query string, args ...any) (n int64, err error) {
-	var stmt *sql.Stmt
-	if t.err == nil {
-		stmt, t.err = t.prepare(query)
+	if t.err != nil {
+		return 0, t.err
 	}
-	if t.err == nil {
-		n, t.err = Affected(stmt.ExecContext(t.statementCtx, args...))
+	stmt, err := t.prepare(query)
+	if err != nil {
+		t.err = err
+		return 0, err
 	}
+	n, t.err = Affected(stmt.ExecContext(t.statementCtx, args...))
 	return n, t.err
 }
 
@@ -108,13 +116,15 @@ func (t *Tx) Change(query string, args ...any) bool {
 
 // Row scans the first row of a query, and reports whether there is one. A failure has the same effect as one of Exec.
 func (t *Tx) Row(query string, args []any, into ...any) (found bool, err error) {
-	var stmt *sql.Stmt
-	if t.err == nil {
-		stmt, t.err = t.prepare(query)
+	if t.err != nil {
+		return false, t.err
 	}
-	if t.err == nil {
-		found, t.err = Found(stmt.QueryRowContext(t.statementCtx, args...), into...)
+	stmt, err := t.prepare(query)
+	if err != nil {
+		t.err = err
+		return false, err
 	}
+	found, t.err = Found(stmt.QueryRowContext(t.statementCtx, args...), into...)
 	return found, t.err
 }
 

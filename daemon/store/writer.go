@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"time"
@@ -49,7 +48,10 @@ func (w *Writer) ExecThen(ctx context.Context, then func(*Tx), query string, arg
 		return false, err
 	}
 	out, err := w.batcher.Do(context.WithoutCancel(ctx), statement{prepared, args, then})
-	return out.changed, cmp.Or(err, out.err)
+	if err != nil {
+		return false, err
+	}
+	return out.changed, out.err
 }
 
 // Drain repeats a statement until it changes no row. A deletion with a LIMIT thus lets requests use the database
@@ -57,8 +59,14 @@ func (w *Writer) ExecThen(ctx context.Context, then func(*Tx), query string, arg
 func (w *Writer) Drain(ctx context.Context, query string, args ...any) error {
 	for {
 		more, err := w.Exec(ctx, query, args...)
-		if err = cmp.Or(err, ctx.Err()); err != nil || !more {
+		if err != nil {
 			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if !more {
+			return nil
 		}
 	}
 }
@@ -72,14 +80,17 @@ func (w *Writer) flush(ctx context.Context, batch []statement) ([]outcome, error
 	out := make([]outcome, len(batch))
 	transact := func(from, to int) error {
 		return w.statements.Transact(ctx, func(tx *Tx) (err error) {
-			for i := from; i < to && err == nil; i++ {
+			for i := from; i < to; i++ {
 				st := batch[i]
 				out[i].changed, err = Changed(tx.StmtContext(ctx, st.prepared).ExecContext(ctx, st.args...))
+				if err != nil {
+					return err
+				}
 				if out[i].changed && st.then != nil {
 					st.then(tx)
 				}
 			}
-			return err
+			return nil
 		})
 	}
 	if len(batch) > 1 && transact(0, len(batch)) == nil {
@@ -88,7 +99,9 @@ func (w *Writer) flush(ctx context.Context, batch []statement) ([]outcome, error
 	for i, st := range batch {
 		if st.then == nil {
 			out[i].changed, out[i].err = Changed(st.prepared.ExecContext(ctx, st.args...))
-		} else if err := transact(i, i+1); err != nil {
+			continue
+		}
+		if err := transact(i, i+1); err != nil {
 			out[i] = outcome{err: err}
 		}
 	}

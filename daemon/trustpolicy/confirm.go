@@ -104,18 +104,20 @@ func Fetch(
 		return nil, nil, input.Usage(err)
 	}
 	cfg.Policy, err = unverified.Members().PolicyWithFingerprint(ctx, fingerprint)
-	if err == nil {
-		err = Confirm(cfg.Policy, fingerprint, by)
-	}
 	if err != nil {
+		return nil, nil, err
+	}
+	if err := Confirm(cfg.Policy, fingerprint, by); err != nil {
 		return nil, nil, err
 	}
 	c, err := client.New(cfg)
-	if err == nil && postQuantum {
-		err = c.UsePostQuantum(ctx)
-	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if postQuantum {
+		if err := c.UsePostQuantum(ctx); err != nil {
+			return nil, nil, err
+		}
 	}
 	now, err := c.Members().Membership(ctx, time.Hour, CommandWait)
 	if err != nil {

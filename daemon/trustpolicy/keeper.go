@@ -141,10 +141,13 @@ func loadFiles(file, copy string, now time.Time) (sourced, error) {
 // installed reads the policy that the admin configured.
 func (k *Keeper) installed() (sourced, error) {
 	s, err := readInstalled(k.cfg.File)
+	if err != nil {
+		return sourced{}, err
+	}
 	if k.cfg.Classical && s.policy.PostQuantum() {
 		return sourced{}, reason.New(reason.ClassicalOnly, "%s is a post-quantum trust policy", k.cfg.File)
 	}
-	return s, err
+	return s, nil
 }
 
 // load chooses between the configured policy and the copy.
@@ -155,12 +158,14 @@ func (k *Keeper) load() error {
 	}
 	k.current = kept
 	installed, err := k.installed()
-	if code, _ := reason.CodeOf(err); code == reason.ClassicalOnly || err != nil && kept.policy == nil {
-		return err
+	if err != nil {
+		if code, _ := reason.CodeOf(err); code == reason.ClassicalOnly || kept.policy == nil {
+			return err
+		}
+		k.unsaved = false
+		return nil // The copy is enough, and Renew reports the file.
 	}
-	if err == nil { // Otherwise the copy is enough, and Renew reports the file.
-		k.current = choose(kept, installed, k.now())
-	}
+	k.current = choose(kept, installed, k.now())
 	k.unsaved = k.current != kept
 	return nil
 }
@@ -216,6 +221,7 @@ func (k *Keeper) Renew(ctx context.Context) error { return k.renew(ctx, daemonWa
 func (k *Keeper) renew(ctx context.Context, wait time.Duration) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	// An unreadable file must not stop the renewal, and an outage of the nodes must not keep a new policy unsaved.
 	fileErr := k.readFile()
 	if err := k.applyClock(); err != nil {
 		return err
@@ -231,8 +237,11 @@ func (k *Keeper) renew(ctx context.Context, wait time.Duration) error {
 // readFile switches to the configured policy if the admin has installed a newer one.
 func (k *Keeper) readFile() error {
 	installed, err := k.installed()
-	if err != nil || installed.source == k.current.source {
+	if err != nil {
 		return err
+	}
+	if installed.source == k.current.source {
+		return nil
 	}
 	next := choose(k.current, installed, k.now())
 	if next.policy == k.current.policy {
@@ -309,10 +318,10 @@ func (k *Keeper) save() error {
 	if !k.unsaved || k.cfg.Copy == "" {
 		return nil
 	}
-	err := writeCopy(k.cfg.Copy, k.current)
-	if err == nil {
-		err = durable.WriteFile(k.cfg.Copy+nodesSuffix, ledger.EncodeAnnouncements(k.announced), 0o600)
+	if err := writeCopy(k.cfg.Copy, k.current); err != nil {
+		return fmt.Errorf("storing the renewed trust policy: %w", err)
 	}
+	err := durable.WriteFile(k.cfg.Copy+nodesSuffix, ledger.EncodeAnnouncements(k.announced), 0o600)
 	if err != nil {
 		return fmt.Errorf("storing the renewed trust policy: %w", err)
 	}

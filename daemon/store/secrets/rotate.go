@@ -2,7 +2,6 @@ package secrets
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -34,9 +33,12 @@ func (s *Store) Keys(ctx context.Context) ([]KeyUse, error) {
 }
 
 func (s *Store) survey(ctx context.Context) (keys []key, uses []KeyUse, err error) {
-	keys, err1 := s.reload()
-	current, err2 := s.current(ctx, s.cfg.DB)
-	if err := cmp.Or(err1, err2); err != nil {
+	keys, err = s.reload()
+	if err != nil {
+		return nil, nil, err
+	}
+	current, err := s.current(ctx, s.cfg.DB)
+	if err != nil {
 		return nil, nil, err
 	}
 	for _, k := range keys {
@@ -57,9 +59,12 @@ func (s *Store) survey(ctx context.Context) (keys []key, uses []KeyUse, err erro
 
 // AddKey appends a new key to the file and returns its id.
 func (s *Store) AddKey() (id string, err error) {
-	keys, err1 := s.reload()
-	added, err2 := parseKeys(newLine())
-	if err := cmp.Or(err1, err2); err != nil {
+	keys, err := s.reload()
+	if err != nil {
+		return "", err
+	}
+	added, err := parseKeys(newLine())
+	if err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(added[0].id), durable.WriteFile(s.cfg.File, format(slices.Concat(keys, added)), 0o600)
@@ -78,10 +83,15 @@ func (s *Store) Rotate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A damaged value must keep neither the other columns under the old key, nor their old values in the files.
 	for column, id := range columns() {
 		err = errors.Join(err, s.rotateColumn(ctx, column, id, last))
 	}
-	return cmp.Or(err, store.Scrub(ctx, s.cfg.DB))
+	scrubErr := store.Scrub(ctx, s.cfg.DB)
+	if err != nil {
+		return err
+	}
+	return scrubErr
 }
 
 // rotateColumn skips a value that it cannot decrypt, and reports that at the end.
@@ -91,12 +101,17 @@ func (s *Store) rotateColumn(ctx context.Context, column, id string, to key) (da
 		old, new []byte
 	}
 	table, name, _ := strings.Cut(column, ".")
-	for after, args := "", []any{to.id}; ; {
+	after := ""
+	args := []any{to.id}
+	for {
 		rows, err := store.Collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.old} }, fmt.Sprintf(
 			`SELECT %[1]s, %[2]s FROM %[3]s WHERE substr(%[2]s, 1, %[4]d) <> $1 %[5]s ORDER BY %[1]s LIMIT 1000`,
 			id, name, table, idSize, after), args...)
-		if err != nil || len(rows) == 0 {
-			return cmp.Or(err, damaged)
+		if err != nil {
+			return err
+		}
+		if len(rows) == 0 {
+			return damaged
 		}
 		after = "AND " + id + " > $2"
 		args = []any{to.id, rows[len(rows)-1].id}

@@ -71,18 +71,22 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 // Verify is like Open, but changes nothing. If cfg.DB is nil, it checks only the file.
 func Verify(ctx context.Context, cfg Config) error {
 	s := &Store{cfg: cfg}
-	if _, err := s.reload(); err != nil || cfg.DB == nil {
+	if _, err := s.reload(); err != nil {
 		return err
+	}
+	if cfg.DB == nil {
+		return nil
 	}
 	return s.Check(ctx)
 }
 
 func (s *Store) reload() ([]key, error) {
 	keys, err := readFile(s.cfg.File)
-	if err == nil {
-		s.keys.Store(&keys)
+	if err != nil {
+		return nil, err
 	}
-	return keys, err
+	s.keys.Store(&keys)
+	return keys, nil
 }
 
 // Check reads the file again, and fails if it lacks the database's current key.
@@ -115,12 +119,15 @@ func (s *Store) keyOf(value []byte) (key, error) {
 		return k, nil
 	}
 	keys, err := s.reload()
+	if err != nil {
+		return key{}, err
+	}
 	k, ok := find(keys, value)
-	if err == nil && !ok {
-		err = reason.New(reason.SecretKeyMissing, "the database has secrets under the key %x, which is not in %s",
+	if !ok {
+		return key{}, reason.New(reason.SecretKeyMissing, "the database has secrets under the key %x, which is not in %s",
 			value[:idSize], s.cfg.File)
 	}
-	return k, err
+	return k, nil
 }
 
 // Encrypt returns the value to store in a column, named as TABLE.COLUMN. row is the row's id, as a string or an
@@ -139,9 +146,10 @@ func (s *Store) Encrypt(ctx context.Context, q store.Querier, column string, row
 // Decrypt reverses Encrypt. It does not use the database. Its error has no reason code, because no client is at fault.
 func (s *Store) Decrypt(column string, row any, value []byte) (secret []byte, err error) {
 	k, err := s.keyOf(value)
-	if err == nil {
-		secret, err = k.aead.Open(nil, nil, value[idSize:], binding(column, row))
+	if err != nil {
+		return nil, fmt.Errorf("decrypting %s: %v", column, err)
 	}
+	secret, err = k.aead.Open(nil, nil, value[idSize:], binding(column, row))
 	if err != nil {
 		return nil, fmt.Errorf("decrypting %s: %v", column, err)
 	}
@@ -154,20 +162,27 @@ func (s *Store) Key(ctx context.Context, name string) ([]byte, error) {
 		var value []byte
 		found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name),
 			&value)
-		if found {
-			return s.Decrypt("secrets.secret", name, value)
-		}
-		if err == nil {
-			value, err = s.Encrypt(ctx, s.cfg.DB, "secrets.secret", name, randomKey())
-		}
-		if err == nil {
-			_, err = s.cfg.DB.ExecContext(ctx,
-				`INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, value)
-		}
 		if err != nil {
 			return nil, fmt.Errorf("loading the secret %s: %w", name, err)
 		}
+		if found {
+			return s.Decrypt("secrets.secret", name, value)
+		}
+		if err := s.createKey(ctx, name); err != nil {
+			return nil, fmt.Errorf("loading the secret %s: %w", name, err)
+		}
 	}
+}
+
+// createKey stores a random key under a name, unless another instance has done so.
+func (s *Store) createKey(ctx context.Context, name string) error {
+	value, err := s.Encrypt(ctx, s.cfg.DB, "secrets.secret", name, randomKey())
+	if err != nil {
+		return err
+	}
+	_, err = s.cfg.DB.ExecContext(ctx,
+		`INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, value)
+	return err
 }
 
 // DeleteKey makes the next call of Key create a new key.

@@ -27,10 +27,10 @@ func Snapshot(ctx context.Context, path, to string) error {
 		_, err := db.ExecContext(ctx, `VACUUM INTO $1`, to)
 		return err
 	})
-	if err == nil {
-		err = Check(ctx, to)
-	}
 	if err != nil {
+		return fmt.Errorf("copying %s: %w", path, err)
+	}
+	if err := Check(ctx, to); err != nil {
 		return fmt.Errorf("copying %s: %w", path, err)
 	}
 	return nil
@@ -47,17 +47,20 @@ func Check(ctx context.Context, path string) error {
 	case code == sqlite3.SQLITE_CORRUPT, code == sqlite3.SQLITE_NOTADB, code == sqlite3.SQLITE_ERROR,
 		errors.Is(err, sql.ErrNoRows):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
-	case err == nil && result != "ok":
+	case err != nil:
+		return err
+	case result != "ok":
 		return fmt.Errorf("%w: %s", ErrDamaged, result)
 	}
-	return err
+	return nil
 }
 
 // Read calls use with an existing database, which use must not change. Unlike [Connect], it creates no database.
 func Read(source string, use func(*sql.DB) error) error {
 	if IsPostgres(source) {
 		db := openPostgres(source, lockTimeout)
-		return errors.Join(use(db.DB), db.Close())
+		err := use(db.DB)
+		return errors.Join(err, db.Close())
 	}
 	if _, err := os.Stat(source); err != nil {
 		return err
@@ -103,5 +106,6 @@ func withSQLite(path, options string, use func(*sql.DB) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(db), db.Close())
+	err = use(db)
+	return errors.Join(err, db.Close())
 }

@@ -57,8 +57,11 @@ func takeLock(ctx context.Context, tx *sql.Tx, name string) error {
 	for {
 		var taken bool
 		err := tx.QueryRowContext(ctx, `SELECT pg_try_advisory_xact_lock(hashtext($1))`, name).Scan(&taken)
-		if err != nil || taken {
+		if err != nil {
 			return err
+		}
+		if taken {
+			return nil
 		}
 		select {
 		case <-ctx.Done():

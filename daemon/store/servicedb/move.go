@@ -3,7 +3,6 @@ package servicedb
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net/url"
@@ -120,8 +119,8 @@ func fill(ctx context.Context, to, from *sql.DB, schema fs.FS) (moved Moved, _ e
 		if err != nil {
 			return moved, fmt.Errorf("copying the table %s: %w", t.name, err)
 		}
-		moved.Tables = moved.Tables + 1
-		moved.Rows = moved.Rows + rows
+		moved.Tables++
+		moved.Rows += rows
 	}
 	for _, t := range tables {
 		if err := t.compare(ctx, from, tx); err != nil {
@@ -162,9 +161,12 @@ func createSchema(ctx context.Context, tx *sql.Tx, schema fs.FS) error {
 	files, _ := fs.Glob(schema, "migrations/*.sql") // The pattern is valid.
 	applied := []int64{0}
 	for _, name := range files {
-		version, err1 := goose.NumericComponent(name)
-		statements, err2 := fs.ReadFile(forPostgres(schema), name)
-		if err := errors.Join(err1, err2); err != nil {
+		version, err := goose.NumericComponent(name)
+		if err != nil {
+			return err
+		}
+		statements, err := fs.ReadFile(forPostgres(schema), name)
+		if err != nil {
 			return err
 		}
 		if _, err := tx.ExecContext(ctx, string(statements)); err != nil {
@@ -180,25 +182,31 @@ func createSchema(ctx context.Context, tx *sql.Tx, schema fs.FS) error {
 		return err
 	}
 	versions, err := database.NewStore(database.DialectPostgres, goose.DefaultTablename)
-	if err == nil {
-		err = versions.CreateVersionTable(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if err := versions.CreateVersionTable(ctx, tx); err != nil {
+		return err
 	}
 	for _, version := range applied {
-		if err == nil {
-			err = versions.Insert(ctx, tx, database.InsertRequest{Version: version})
+		if err := versions.Insert(ctx, tx, database.InsertRequest{Version: version}); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // tablesOf returns the tables of an SQLite database, each after those that it refers to. It fails unless the PostgreSQL
 // database has the same tables and columns.
 func tablesOf(ctx context.Context, from *sql.DB, to *sql.Tx) (tables []table, _ error) {
 	// PostgreSQL accepts a reference only to an existing table, so the migrations create them in a suitable order.
-	names, err1 := store.Collect(ctx, from, store.Single[string],
+	names, err := store.Collect(ctx, from, store.Single[string],
 		`SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY rowid`)
-	created, err2 := postgresTables(ctx, to)
-	if err := errors.Join(err1, err2); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	created, err := postgresTables(ctx, to)
+	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Concat(names, created) {

@@ -29,16 +29,19 @@ type column struct {
 
 // describe reads a table's columns from PostgreSQL, and checks that SQLite has the same.
 func describe(ctx context.Context, from *sql.DB, to *sql.Tx, name string) (table, error) {
-	columns, err1 := store.Collect(ctx, to, func(c *column) []any { return []any{&c.name, &c.kind, &c.sequence} },
+	columns, err := store.Collect(ctx, to, func(c *column) []any { return []any{&c.name, &c.kind, &c.sequence} },
 		`SELECT column_name, data_type, pg_get_serial_sequence(quote_ident(table_name), column_name)
 		FROM information_schema.columns WHERE table_schema = current_schema() AND table_name = $1
 		ORDER BY ordinal_position`, name)
-	names, err2 := store.Collect(ctx, from, store.Single[string],
-		`SELECT name FROM pragma_table_info($1) ORDER BY cid`, name)
-	t := table{name, columns}
-	if err := errors.Join(err1, err2); err != nil {
-		return t, err
+	if err != nil {
+		return table{}, err
 	}
+	names, err := store.Collect(ctx, from, store.Single[string],
+		`SELECT name FROM pragma_table_info($1) ORDER BY cid`, name)
+	if err != nil {
+		return table{}, err
+	}
+	t := table{name, columns}
 	if !slices.Equal(names, t.names()) {
 		return t, schemaDiffers(name)
 	}
@@ -103,19 +106,29 @@ func (t table) copy(ctx context.Context, from *sql.DB, to *sql.Conn, tx *sql.Tx)
 		n, err = conn.(*stdlib.Conn).Conn().CopyFrom(ctx, pgx.Identifier{t.name}, t.names(), rows)
 		return err
 	})
+	if err != nil {
+		return n, err
+	}
 	for _, c := range t.columns {
-		if c.sequence.Valid && err == nil {
-			_, err = tx.ExecContext(ctx, "SELECT setval($1, MAX("+quoted(c.name)+")) FROM "+quoted(t.name), c.sequence)
+		if !c.sequence.Valid {
+			continue
+		}
+		_, err = tx.ExecContext(ctx, "SELECT setval($1, MAX("+quoted(c.name)+")) FROM "+quoted(t.name), c.sequence)
+		if err != nil {
+			return n, err
 		}
 	}
-	return n, err
+	return n, nil
 }
 
 // compare reads the table from both databases, and fails unless they have the same rows.
 func (t table) compare(ctx context.Context, original, copied store.Querier) error {
-	want, err1 := t.digest(ctx, original)
-	got, err2 := t.digest(ctx, copied)
-	if err := errors.Join(err1, err2); err != nil {
+	want, err := t.digest(ctx, original)
+	if err != nil {
+		return err
+	}
+	got, err := t.digest(ctx, copied)
+	if err != nil {
 		return err
 	}
 	if got.Cmp(want) != 0 {
