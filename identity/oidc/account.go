@@ -76,17 +76,23 @@ func (p *accountPages) openAccount(w http.ResponseWriter, r *http.Request, s *se
 // account returns the browser's visit, or reason.LoginEnded.
 func (p *accountPages) account(r *http.Request) (*account, error) {
 	s, err := p.sessions.bySecret(r.Context(), flowAccount, cookie(r, p.cookies.siteCookie(accountCookie)))
-	if is(err, reason.LoginNotPending) || err == nil && p.sessions.expired(s) {
-		err = reason.New(reason.LoginEnded, "")
-	}
-	if err == nil {
-		err = p.browsers.check(r.Context(), s)
+	if is(err, reason.LoginNotPending) {
+		return nil, reason.New(reason.LoginEnded, "")
 	}
 	if err != nil {
 		return nil, err
 	}
+	if p.sessions.expired(s) {
+		return nil, reason.New(reason.LoginEnded, "")
+	}
+	if err := p.browsers.check(r.Context(), s); err != nil {
+		return nil, err
+	}
 	who, key, err := approver(r.Context(), p.cfg.Persons, s)
-	return &account{s, who, key}, err
+	if err != nil {
+		return nil, err
+	}
+	return &account{s, who, key}, nil
 }
 
 // An accountChange handles a form of the account page. Its context names the person for the audit trail.
@@ -153,13 +159,17 @@ func (p *accountPages) showAccount(w http.ResponseWriter, r *http.Request) error
 	if page.Browsers, err = p.browsersOf(r.Context(), a); err != nil {
 		return err
 	}
-	if page.SignIns, err = p.signInsOf(r.Context(), a.person.DID); err == nil && p.wallets != nil {
+	if page.SignIns, err = p.signInsOf(r.Context(), a.person.DID); err != nil {
+		return err
+	}
+	if p.wallets != nil {
 		page.Wallets, page.Credentials, err = p.wallets.Holdings(r.Context(), a.person.DID)
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		p.pages.Render(w, r, http.StatusOK, page)
-	}
-	return err
+	p.pages.Render(w, r, http.StatusOK, page)
+	return nil
 }
 
 func (p *accountPages) keysOf(a *account) (list []pages.Key) {
@@ -190,18 +200,22 @@ func (p *accountPages) offerCredentials(w http.ResponseWriter, r *http.Request, 
 		return err
 	}
 	image, err := credential.QRCode(offer.URL)
-	if err == nil {
-		p.pages.Render(w, r, http.StatusOK, pages.Offer{
-			URL: template.URL(offer.URL),
-			QR:  base64.StdEncoding.EncodeToString(image),
-		})
+	if err != nil {
+		return err
 	}
-	return err
+	p.pages.Render(w, r, http.StatusOK, pages.Offer{
+		URL: template.URL(offer.URL),
+		QR:  base64.StdEncoding.EncodeToString(image),
+	})
+	return nil
 }
 
 // browsersOf lists the browsers in which a person is signed in, or from which an app still has tokens.
 func (p *accountPages) browsersOf(ctx context.Context, a *account) (list []pages.Browser, err error) {
 	all, err := p.sessions.of(ctx, a.person.DID)
+	if err != nil {
+		return nil, err
+	}
 	for _, b := range all {
 		if b.Flow != flowBrowser || b.Local == nil || a.person.Key(b.Local.KeyID) == nil {
 			continue
@@ -226,14 +240,17 @@ func (p *accountPages) browsersOf(ctx context.Context, a *account) (list []pages
 			list = append(list, entry)
 		}
 	}
-	return list, err
+	return list, nil
 }
 
 // endSession signs one of the person's browsers out. In another browser, a visit that outranks this one stays.
 func (p *accountPages) endSession(ctx context.Context, r *http.Request, a *account) error {
 	b, err := p.browsers.byID(ctx, r.PostFormValue("session"))
-	if b == nil || b.DID != a.person.DID {
+	if err != nil {
 		return err
+	}
+	if b == nil || b.DID != a.person.DID {
+		return nil
 	}
 	if b.id == a.session.Browser {
 		return p.browsers.end(ctx, b, "by=account")
@@ -311,13 +328,16 @@ func (p *accountPages) editKey(ctx context.Context, r *http.Request, a *account)
 
 func (p *accountPages) signOut(w http.ResponseWriter, r *http.Request) error {
 	b, err := p.browsers.last(r)
+	if err != nil {
+		return err
+	}
 	if b != nil {
-		err = p.browsers.signOut(w, r, b)
+		if err := p.browsers.signOut(w, r, b); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		http.Redirect(w, r, accountPath, http.StatusSeeOther)
-	}
-	return err
+	http.Redirect(w, r, accountPath, http.StatusSeeOther)
+	return nil
 }
 
 func (p *accountPages) beginRegistration(w http.ResponseWriter, r *http.Request, a *account) error {

@@ -79,16 +79,24 @@ func (ad *admission) admitsOperator(app *clientRecord, home string) (bool, error
 // admit returns reason.NotAdmitted unless an app admits a person. The visit is nil for the operator's own subscriber.
 func (ad *admission) admit(ctx context.Context, app *clientRecord, did string, from *visit) error {
 	if from != nil {
-		if admitted, err := ad.admitsOperator(app, from.Operator); admitted || err != nil {
+		admitted, err := ad.admitsOperator(app, from.Operator)
+		if err != nil {
 			return err
+		}
+		if admitted {
+			return nil
 		}
 		return reason.New(reason.NotAdmitted, "the app does not admit the subscribers of %.64q", from.Operator)
 	}
 	if app.Group == "" {
 		return nil
 	}
-	if groups, err := ad.cfg.Persons.Groups(ctx, did); slices.Contains(groups, app.Group) || err != nil {
+	groups, err := ad.cfg.Persons.Groups(ctx, did)
+	if err != nil {
 		return err
+	}
+	if slices.Contains(groups, app.Group) {
+		return nil
 	}
 	return reason.New(reason.NotAdmitted, "the person is not in the group %s", app.Group)
 }
@@ -125,17 +133,22 @@ func (ad *admission) denyUnlessAdmitted(ctx context.Context, s *session, app *cl
 // homes returns the other operators whose subscribers a session's app admits.
 func (ad *admission) homes(ctx context.Context, s *session) (homes []Operator, err error) {
 	others, err := ad.peers.others()
-	if err != nil || len(others) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(others) == 0 {
+		return nil, nil
 	}
 	app, err := ad.clients.appOf(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	for _, o := range others {
-		if admitted, err := ad.admitsOperator(app, o.Name); err != nil {
+		admitted, err := ad.admitsOperator(app, o.Name)
+		if err != nil {
 			return nil, err
-		} else if admitted {
+		}
+		if admitted {
 			homes = append(homes, o)
 		}
 	}
@@ -172,8 +185,11 @@ func (ad *admission) screenVisitor(r *release, scopes []string, home string) err
 	}
 	r.Attributes = pick(r.Attributes, r.Claims)
 	holds, err := ad.numbers.HoldsRange(home)
+	if err != nil {
+		return err
+	}
 	if !holds {
 		r.Line = nil
 	}
-	return err
+	return nil
 }

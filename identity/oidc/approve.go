@@ -125,7 +125,10 @@ func (ap *approvals) pending(ctx context.Context, q phone.Query) ([]*phone.Reque
 			return nil, reason.New(reason.LoginNotPending, "")
 		}
 		r, err := ap.requestTo(ctx, who, s)
-		return []*phone.Request{r}, err
+		if err != nil {
+			return nil, err
+		}
+		return []*phone.Request{r}, nil
 	}
 	list, err := ap.sessions.sentTo(ctx, ap.hasher.target(who.Phone))
 	if err != nil {
@@ -133,11 +136,14 @@ func (ap *approvals) pending(ctx context.Context, q phone.Query) ([]*phone.Reque
 	}
 	requests := []*phone.Request{}
 	for _, s := range list {
-		if r, err := ap.requestTo(ctx, who, s); err == nil {
-			requests = append(requests, r)
-		} else if !is(err, reason.LoginNotPending, reason.LoginExpired, reason.UnknownApp, reason.AppUnproved) {
+		r, err := ap.requestTo(ctx, who, s)
+		if is(err, reason.LoginNotPending, reason.LoginExpired, reason.UnknownApp, reason.AppUnproved) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		requests = append(requests, r)
 	}
 	return requests, nil
 }
@@ -174,7 +180,10 @@ func (ap *approvals) answerFromPhone(ctx context.Context, a phone.Answer) (none 
 		return none, ap.sessions.deny(ctx, s)
 	case a.Code != s.Code:
 		s.conclude(who.DID, reason.Of(reason.WrongMatchingCode).Slug, "method="+s.Method)
-		return none, cmp.Or[error](ap.sessions.deny(ctx, s), reason.New(reason.WrongMatchingCode, ""))
+		if err := ap.sessions.deny(ctx, s); err != nil {
+			return none, err
+		}
+		return none, reason.New(reason.WrongMatchingCode, "")
 	}
 	return none, ap.approve(ctx, s, r, who, a)
 }
@@ -184,19 +193,25 @@ func (ap *approvals) answerFromPhone(ctx context.Context, a phone.Answer) (none 
 func (ap *approvals) approve(
 	ctx context.Context, s *session, r *phone.Request, who *person.Person, a phone.Answer,
 ) (err error) {
+	if err := checkConsent(r, a.Consent); err != nil {
+		return err
+	}
 	// Each key has its own count, so that the thief of one cannot keep the person from signing in and removing it.
-	if err := cmp.Or(checkConsent(r, a.Consent), ap.sessions.countApproval("login "+a.KeyID)); err != nil {
+	if err := ap.sessions.countApproval("login " + a.KeyID); err != nil {
 		return err
 	}
 	now := ap.cfg.Now()
 	key := who.Key(a.KeyID)
-	err = who.CheckSignIn(key, now)
+	refusal := who.CheckSignIn(key, now)
 	if who.Status != login.Active {
-		err = ap.suspended()
+		refusal = ap.suspended()
 	}
-	if err != nil { // Only the key's holder gets here, and the count above limits their records.
-		s.conclude(who.DID, audittrail.ResultOf(err), "method="+s.Method)
-		return cmp.Or(ap.cfg.Trail.Write(ctx, *s.outcome), err)
+	if refusal != nil { // Only the key's holder gets here, and the count above limits their records.
+		s.conclude(who.DID, audittrail.ResultOf(refusal), "method="+s.Method)
+		if err := ap.cfg.Trail.Write(ctx, *s.outcome); err != nil {
+			return err
+		}
+		return refusal
 	}
 	identifies := s.Personal && s.DID != who.DID // The person has yet to see a consent screen of their own.
 	if r.Kind == phone.SignIn && !identifies {
@@ -213,7 +228,10 @@ func (ap *approvals) approve(
 		s.Subject = ""
 		s.Local = nil
 		s.conclude(who.DID, s.Refusal.String(), "method="+s.Method)
-		return cmp.Or(ap.sessions.deny(ctx, s), unmet)
+		if err := ap.sessions.deny(ctx, s); err != nil {
+			return err
+		}
+		return unmet
 	}
 	switch {
 	case identifies:
@@ -224,28 +242,40 @@ func (ap *approvals) approve(
 		if s.Ask.needsScreen(d) {
 			return ap.askConsent(ctx, s, who, d)
 		}
-		s.Local.ConsentID, s.Local.Claims, s.Scopes = d.consentID, d.claims, grantedScopes(s.Ask.Scopes, d.claims)
+		s.Local.ConsentID = d.consentID
+		s.Local.Claims = d.claims
+		s.Scopes = grantedScopes(s.Ask.Scopes, d.claims)
 	case r.Kind == phone.Account:
-		err = ap.sessions.forgetMissed(ctx, ap.hasher.target(who.Phone))
+		if err := ap.sessions.forgetMissed(ctx, ap.hasher.target(who.Phone)); err != nil {
+			return err
+		}
 	case r.Kind == phone.AddKey:
 		err = ap.addPasskey(ctx, s, who, login.Endorsement{
 			By:        key.Key,
 			Version:   s.NewKey.Version,
 			Signature: a.Signature,
 		})
+		if err != nil {
+			return err
+		}
 	default:
 		signed := login.SignedApproval{Approval: r.Approved(a.Consent), Key: key.Key, Signature: a.Signature}
 		s.Local.ConsentID, err = ap.recordConsent(ctx, s,
 			&person.Authentication{Person: who, Key: key, Signed: signed}, a.Consent, a.TurnedOn)
-		s.Local.Claims, s.Scopes = a.Consent.Claims, grantedScopes(s.Ask.Scopes, a.Consent.Claims)
+		if err != nil {
+			return err
+		}
+		s.Local.Claims = a.Consent.Claims
+		s.Scopes = grantedScopes(s.Ask.Scopes, a.Consent.Claims)
 		if slices.Contains(a.Consent.Claims, phone.ProofClaim) {
 			s.Local.Signed = &signed
 		}
 	}
-	if err != nil {
-		return err
-	}
-	s.DID, s.target, s.sender, s.purgeAt = who.DID, "", "", s.AskedAt.Add(pageLifetime)
+
+	s.DID = who.DID
+	s.target = ""
+	s.sender = ""
+	s.purgeAt = s.AskedAt.Add(pageLifetime)
 	s.Offered = nil
 	s.Declined = nil
 	s.advance(stateApproved, now.Add(answerLifetime))

@@ -255,16 +255,16 @@ func (pr *protocol) authenticate(
 ) (goidc.Status, error) {
 	x := exchangeOf(r.Context())
 	a, err := pr.askOf(as, x.form, x.app)
-	a.Message = "" // Only CIBA has a binding message. Anybody can write one into this request's URL.
-	if err == nil {
-		s := pr.sessions.draft(flowCode, a)
-		number := strings.TrimPrefix(as.LoginHint, "tel:")
-		if !phonePattern.MatchString(number) {
-			number = ""
-		}
-		err = pr.signOn.enter(x.w, r, s, number)
-	}
 	if err != nil {
+		return goidc.StatusFailure, pr.responder.protocolError(err)
+	}
+	a.Message = "" // Only CIBA has a binding message. Anybody can write one into this request's URL.
+	s := pr.sessions.draft(flowCode, a)
+	number := strings.TrimPrefix(as.LoginHint, "tel:")
+	if !phonePattern.MatchString(number) {
+		number = ""
+	}
+	if err := pr.signOn.enter(x.w, r, s, number); err != nil {
 		return goidc.StatusFailure, pr.responder.protocolError(err)
 	}
 	return goidc.StatusPending, nil

@@ -128,10 +128,13 @@ type couriers struct {
 func (lq *logoutQueue) dispatch(ctx context.Context) error {
 	recipients, err := store.Collect(ctx, lq.reader, store.Single[string],
 		`SELECT DISTINCT recipient FROM oidc_logouts WHERE next_at <= $1`, lq.cfg.Now().UnixMilli())
-	if err == nil && len(recipients) > 0 {
-		err = lq.keys.refresh(ctx)
-	}
 	if err != nil {
+		return err
+	}
+	if len(recipients) == 0 {
+		return nil
+	}
+	if err := lq.keys.refresh(ctx); err != nil {
 		return err
 	}
 	for _, recipient := range recipients {
@@ -166,8 +169,11 @@ func (lq *logoutQueue) deliver(ctx context.Context, recipient string) error {
 		due, err := store.Collect(ctx, lq.reader, (*queuedNotice).columns, `SELECT id, attempts, data FROM oidc_logouts
 			WHERE recipient = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
 			recipient, lq.cfg.Now().UnixMilli(), noticesAtOnce)
-		if err != nil || len(due) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(due) == 0 {
+			return nil
 		}
 		errs := make([]error, len(due))
 		var attempts sync.WaitGroup
@@ -175,8 +181,10 @@ func (lq *logoutQueue) deliver(ctx context.Context, recipient string) error {
 			attempts.Go(func() { errs[i] = lq.attempt(ctx, n) })
 		}
 		attempts.Wait()
-		if err := cmp.Or(errs...); err != nil {
-			return err
+		for _, err := range errs {
+			if err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -190,8 +198,11 @@ func (lq *logoutQueue) attempt(ctx context.Context, n queuedNotice) error {
 	pause := min(firstNoticePause<<min(n.attempts, 10), longestPause)
 	taken, err := lq.writer.Exec(ctx, `UPDATE oidc_logouts SET attempts = attempts + 1, next_at = $3
 		WHERE id = $1 AND attempts = $2`, n.id, n.attempts, lq.cfg.Now().Add(pause).UnixMilli())
-	if !taken || err != nil {
+	if err != nil {
 		return err
+	}
+	if !taken {
+		return nil
 	}
 	switch {
 	case n.ClientID != "":
@@ -205,8 +216,11 @@ func (lq *logoutQueue) attempt(ctx context.Context, n queuedNotice) error {
 	if err != nil && !errors.Is(err, errNoticeRefused) {
 		return err
 	}
-	_, failure := lq.writer.Exec(ctx, `DELETE FROM oidc_logouts WHERE id = $1`, n.id)
-	return cmp.Or(failure, err)
+	// A refused notice is deleted too, and its refusal is then reported.
+	if _, err := lq.writer.Exec(ctx, `DELETE FROM oidc_logouts WHERE id = $1`, n.id); err != nil {
+		return err
+	}
+	return err
 }
 
 // notifyApp posts a logout token to an app (section 2.5), if the app has a URI for that. An app that has been removed

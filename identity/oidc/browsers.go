@@ -46,10 +46,16 @@ func (bs *browsers) current(r *http.Request) (*session, error) {
 // byID returns a browser's session, or nil if it has ended.
 func (bs *browsers) byID(ctx context.Context, id string) (*session, error) {
 	b, err := bs.sessions.get(ctx, id)
-	if is(err, reason.LoginNotPending) || err == nil && b.Flow != flowBrowser {
+	if is(err, reason.LoginNotPending) {
 		return nil, nil
 	}
-	return b, err
+	if err != nil {
+		return nil, err
+	}
+	if b.Flow != flowBrowser {
+		return nil, nil
+	}
+	return b, nil
 }
 
 // last is like current, but also finds the session of a browser that has been restarted. Apps keep their
@@ -57,8 +63,12 @@ func (bs *browsers) byID(ctx context.Context, id string) (*session, error) {
 //
 // The cookie is encrypted like a sid, because the account page shows the plain id to the holder of any key.
 func (bs *browsers) last(r *http.Request) (*session, error) {
-	if b, err := bs.current(r); b != nil || err != nil {
-		return b, err
+	b, err := bs.current(r)
+	if err != nil {
+		return nil, err
+	}
+	if b != nil {
+		return b, nil
 	}
 	return bs.byID(r.Context(), bs.hasher.browserID(cookie(r, bs.cookies.siteCookie(lastCookie)), lastCookie))
 }
@@ -66,8 +76,11 @@ func (bs *browsers) last(r *http.Request) (*session, error) {
 // browserFor returns the session that an approved login joins. A browser has one session, so any other ends first.
 func (bs *browsers) browserFor(r *http.Request, s *session) (*session, error) {
 	b, err := bs.last(r)
-	if err != nil || b != nil && s.continues(b) {
-		return b, err
+	if err != nil {
+		return nil, err
+	}
+	if b != nil && s.continues(b) {
+		return b, nil
 	}
 	if b != nil {
 		if err := bs.end(r.Context(), b, "by=login"); err != nil {
@@ -133,10 +146,13 @@ func (bs *browsers) check(ctx context.Context, s *session) error {
 		return nil
 	}
 	b, err := bs.byID(ctx, s.Browser)
-	if b == nil && err == nil {
+	if err != nil {
+		return err
+	}
+	if b == nil {
 		return reason.New(reason.LoginEnded, "the person has signed out")
 	}
-	return err
+	return nil
 }
 
 // signOut ends sessions at their browser's request, and deletes its cookies. A visitor's session at home ends

@@ -68,7 +68,8 @@ func (p *prompter) announce(ctx context.Context, s *session, number string) (err
 	}
 	switch {
 	case s.Method == methodLink:
-		e.Type, e.Data.URL = callout.OnboardingLink, p.onboardingURL(s, number)
+		e.Type = callout.OnboardingLink
+		e.Data.URL = p.onboardingURL(s, number)
 	case s.Method == methodPhone && p.cfg.Phones.Webhook != nil && (p.cfg.Phones.App || s.ByPasskey):
 		r, err := p.approvals.request(s)
 		if err != nil {
@@ -132,8 +133,11 @@ func (p *prompter) promptSIM(s session, number string) {
 
 func (p *prompter) askSIM(ctx context.Context, s *session, number string) error {
 	who, err := p.cfg.Persons.ByPhone(ctx, number)
-	if err != nil || who.Status != login.Active || !who.HasCard() {
+	if err != nil {
 		return err
+	}
+	if who.Status != login.Active || !who.HasCard() {
+		return nil
 	}
 	r, err := p.approvals.requestTo(ctx, who, s)
 	if err != nil {
@@ -148,7 +152,8 @@ func (p *prompter) askSIM(ctx context.Context, s *session, number string) error 
 	}
 	consent := r.Consent(nil)
 	question := callout.SignRequest{Phone: number, Expires: s.Deadline.UTC().Truncate(time.Second), Prompt: promptOf(r)}
-	question.Code, question.Pass = s.Code, p.hasher.passFor(s, number)
+	question.Code = s.Code
+	question.Pass = p.hasher.passFor(s, number)
 	a, err := p.callSIM(ctx, s, question, r.ApprovalMessage(consent), keys)
 	switch {
 	case err == nil && a.Result == callout.Signed: // This checks the typed code, and the session and the person again.
@@ -207,10 +212,13 @@ func (p *prompter) tokenOwner(ctx context.Context, token, clientID, origin strin
 	fresh, err := p.writer.Exec(ctx,
 		`INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
 		digest(tokenHint+token), p.cfg.Now().Add(24*time.Hour).UnixMilli())
-	if err == nil && !fresh {
-		err = reason.New(reason.BadOperatorToken, "")
+	if err != nil {
+		return "", err
 	}
-	return number, err
+	if !fresh {
+		return "", reason.New(reason.BadOperatorToken, "")
+	}
+	return number, nil
 }
 
 // stop cancels the requests that wait at the SIM platform, and returns when they have ended.
@@ -223,7 +231,10 @@ func (p *prompter) stop() {
 // methodLink.
 func (p *prompter) askPerson(ctx context.Context, s *session, method, number string, offered []string) error {
 	now := p.cfg.Now()
-	s.Method, s.AskedAt, s.Offered, s.purgeAt = method, now, offered, now.Add(pageLifetime)
+	s.Method = method
+	s.AskedAt = now
+	s.Offered = offered
+	s.purgeAt = now.Add(pageLifetime)
 	s.sender = cmp.Or(s.sender, appPrefix+s.Ask.ClientID)
 	if s.unsolicited() {
 		s.purgeAt = now.Add(missedLifetime)
@@ -239,14 +250,16 @@ func (p *prompter) askPerson(ctx context.Context, s *session, method, number str
 	if method == methodPhone && s.Flow != flowCIBA {
 		s.Code = newMatchingCode()
 	}
-	err := p.announce(ctx, s, number)
-	if err == nil {
-		err = p.sessions.save(ctx, s)
+	if err := p.announce(ctx, s, number); err != nil {
+		return err
 	}
-	if err == nil && method == methodPhone && p.cfg.Phones.SIM != nil && s.Ask.allows(methodPhone) {
+	if err := p.sessions.save(ctx, s); err != nil {
+		return err
+	}
+	if method == methodPhone && p.cfg.Phones.SIM != nil && s.Ask.allows(methodPhone) {
 		p.promptSIM(*s, number)
 	}
-	return err
+	return nil
 }
 
 func (p *prompter) onboardingURL(s *session, number string) string {

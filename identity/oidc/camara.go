@@ -92,10 +92,10 @@ func (b *camaraBackend) access(ctx context.Context, token string) (*camara.Acces
 		return nil, err
 	}
 	app, err := b.clients.get(ctx, s.Ask.ClientID)
-	if err == nil {
-		err = app.checkRights(s)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := app.checkRights(s); err != nil {
 		return nil, err
 	}
 	access := &camara.Access{ID: s.id, App: s.Ask.ClientID, Scopes: strings.Fields(claims.Scope)}
@@ -117,13 +117,18 @@ func (b *camaraBackend) access(ctx context.Context, token string) (*camara.Acces
 // Spend implements camara.Backend. The id is that of a session, which has only one access token.
 func (b *camaraBackend) Spend(ctx context.Context, id string) error {
 	s, err := b.sessions.get(ctx, id)
-	if err == nil && !s.NumberChecked {
-		s.NumberChecked = true
-		if err = b.sessions.save(ctx, s); err == nil {
-			return nil
-		}
+	if is(err, reason.LoginNotPending) {
+		return reason.New(reason.LoginEnded, "")
 	}
-	if err == nil || is(err, reason.LoginNotPending) {
+	if err != nil {
+		return err
+	}
+	if s.NumberChecked {
+		return reason.New(reason.LoginEnded, "")
+	}
+	s.NumberChecked = true
+	err = b.sessions.save(ctx, s)
+	if is(err, reason.LoginNotPending) { // Another request has changed the session first.
 		return reason.New(reason.LoginEnded, "")
 	}
 	return err
@@ -132,10 +137,10 @@ func (b *camaraBackend) Spend(ctx context.Context, id string) error {
 // Line implements camara.Backend.
 func (b *camaraBackend) Line(ctx context.Context, phone string) (*camara.Line, error) {
 	who, err := b.cfg.Persons.ByPhone(ctx, phone)
-	if err == nil {
-		_, err = b.numbers.CheckOwn(ctx, who.DID, phone)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if _, err := b.numbers.CheckOwn(ctx, who.DID, phone); err != nil {
 		return nil, err
 	}
 	return &camara.Line{DID: who.DID, SIMChangedAt: who.SIMChangedAt}, nil

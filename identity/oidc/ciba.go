@@ -12,6 +12,7 @@ import (
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -26,11 +27,12 @@ const (
 func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *goidc.Client) error {
 	x := exchangeOf(ctx)
 	a, err := pr.askOf(as, x.form, x.app)
-	if err == nil && !a.accepts(ACRCard, ACRRemotePasskey, ACRNetwork, ACRCoolingOff) {
-		err = reason.New(reason.LoginTooWeak, "a login without a browser is not phishing-resistant")
-	}
 	if err != nil {
 		return pr.responder.protocolError(err)
+	}
+	if !a.accepts(ACRCard, ACRRemotePasskey, ACRNetwork, ACRCoolingOff) {
+		return pr.responder.protocolError(
+			reason.New(reason.LoginTooWeak, "a login without a browser is not phishing-resistant"))
 	}
 	number, byNumber := strings.CutPrefix(as.LoginHint, "tel:")
 	token, byToken := strings.CutPrefix(as.LoginHint, tokenHint)
@@ -41,17 +43,17 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	} else if !byNumber || !phonePattern.MatchString(number) {
 		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; encode + as %2B")
 	}
-	who, err := pr.cfg.Persons.ByPhone(ctx, number)
-	if err == nil {
-		err = pr.admission.admit(ctx, x.app, who.DID, nil)
-	}
-	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.NotAdmitted) ||
-		err == nil && who.Status != login.Active {
+	who, err := pr.admittedSubscriber(ctx, x.app, number)
+	if is(err, reason.UnknownPerson, reason.RecordMismatch, reason.NotAdmitted) {
 		return errUnknownUser()
 	}
 	if err != nil {
 		return pr.responder.protocolError(err)
 	}
+	if who.Status != login.Active {
+		return errUnknownUser()
+	}
+
 	s := pr.sessions.draft(flowCIBA, a)
 	s.Declined, err = declinedAt(ctx, pr.cfg, who.DID, a.ClientID, claimsOf(a.Scopes))
 	if err != nil {
@@ -80,6 +82,18 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 		return errUnknownUser()
 	}
 	return pr.responder.protocolError(pr.prompter.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
+}
+
+// admittedSubscriber returns the person with a number, or reason.NotAdmitted if an app does not admit them.
+func (pr *protocol) admittedSubscriber(ctx context.Context, app *clientRecord, number string) (*person.Person, error) {
+	who, err := pr.cfg.Persons.ByPhone(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	if err := pr.admission.admit(ctx, app, who.DID, nil); err != nil {
+		return nil, err
+	}
+	return who, nil
 }
 
 func errUnknownUser() error {

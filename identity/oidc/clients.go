@@ -182,7 +182,8 @@ func (r *Registration) checkLogoutURI() error {
 
 // normalise fills in the defaults and checks the result.
 func (r *Registration) normalise() error {
-	r.Kind, r.IDTokenAlg = cmp.Or(r.Kind, apps.Server), cmp.Or(r.IDTokenAlg, string(jose.RS256))
+	r.Kind = cmp.Or(r.Kind, apps.Server)
+	r.IDTokenAlg = cmp.Or(r.IDTokenAlg, string(jose.RS256))
 	if err := r.checkRedirects(); err != nil {
 		return err
 	}
@@ -254,8 +255,11 @@ func (c *clients) registered(ctx context.Context, id string) (*clientRecord, err
 	record := new(clientRecord)
 	found, err := store.Found(c.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id),
 		&record.stored)
-	if err != nil || !found {
-		return nil, cmp.Or[error](err, reason.New(reason.UnknownApp, ""))
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, reason.New(reason.UnknownApp, "")
 	}
 	if err := json.Unmarshal([]byte(record.stored), record); err != nil {
 		return nil, fmt.Errorf("decoding app %s: %w", id, err)
@@ -277,7 +281,10 @@ func (c *clients) isExempt(ctx context.Context, id string) (bool, error) {
 	if is(err, reason.UnknownApp) { // A restored database can lack an app that the ledger has.
 		return false, nil
 	}
-	return err == nil && record.Exempt, err
+	if err != nil {
+		return false, err
+	}
+	return record.Exempt, nil
 }
 
 // app returns the app of a session. Every page and every request to a phone takes its app from here.
@@ -301,8 +308,11 @@ func (c *clients) appOf(ctx context.Context, s *session) (*clientRecord, error) 
 // checkRedirect returns the app of a request, unless it has given up the redirect URI since the login began.
 func (c *clients) checkRedirect(ctx context.Context, a ask) (*clientRecord, error) {
 	app, err := c.get(ctx, a.ClientID)
-	if err == nil && !redirectsTo(app.Kind, app.RedirectURIs, a.RedirectURI) {
+	if err != nil {
+		return nil, err
+	}
+	if !redirectsTo(app.Kind, app.RedirectURIs, a.RedirectURI) {
 		return nil, reason.New(reason.BadOAuthRequest, "the redirect URI is no longer registered")
 	}
-	return app, err
+	return app, nil
 }

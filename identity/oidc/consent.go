@@ -100,8 +100,11 @@ func declinedAt(ctx context.Context, cfg *Config, did, clientID string, claims [
 // happens if they declined it after this prompt was shown. The provider cannot remove a claim from a signed consent.
 func (ap *approvals) checkRefusals(ctx context.Context, s *session, who *person.Person, a phone.Answer) error {
 	declined, err := declinedAt(ctx, ap.cfg, who.DID, s.Ask.ClientID, without(a.Consent.Claims, a.TurnedOn...))
-	if err != nil || len(declined) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(declined) == 0 {
+		return nil
 	}
 	s.conclude(who.DID, reason.ApprovalMismatch.String(), "method="+s.Method)
 	if err := ap.sessions.deny(ctx, s); err != nil {
@@ -121,7 +124,9 @@ func (s *session) showsConsent() bool { return s.Personal && s.DID != "" }
 
 // askConsent makes a waiting session show the consent screen of a person who has authenticated.
 func (ap *approvals) askConsent(ctx context.Context, s *session, who *person.Person, d decision) error {
-	s.DID, s.Offered, s.Declined = who.DID, heldClaims(who, s.Ask.Scopes), d.declined
+	s.DID = who.DID
+	s.Offered = heldClaims(who, s.Ask.Scopes)
+	s.Declined = d.declined
 	s.Subject = ""
 	s.Local = nil
 	s.AskedAt = ap.cfg.Now()
@@ -136,7 +141,9 @@ func checkConsent(r *phone.Request, c *login.Consent) error {
 		return nil
 	}
 	if want != nil && c != nil && login.ValidID(c.ID) && len(c.Salt) == len(want.Salt) {
-		want.ID, want.Salt, want.Claims = c.ID, c.Salt, intersect(want.Claims, c.Claims)
+		want.ID = c.ID
+		want.Salt = c.Salt
+		want.Claims = intersect(want.Claims, c.Claims)
 		if bytes.Equal(want.Commitment(), c.Commitment()) {
 			return nil
 		}

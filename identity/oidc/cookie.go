@@ -96,9 +96,12 @@ func (c *cookies) bound(r *http.Request, id string) *session {
 		return nil
 	}
 	data, err := base64.RawURLEncoding.DecodeString(content)
+	if err != nil {
+		return nil
+	}
 	data, appState, _ := bytes.Cut(data, []byte{'\n'})
 	s := &session{id: id}
-	if err != nil || json.Unmarshal(data, s) != nil {
+	if json.Unmarshal(data, s) != nil {
 		return nil
 	}
 	s.Ask.State = string(appState)

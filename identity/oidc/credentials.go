@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -155,20 +154,34 @@ func (rg *registrar) rotate(ctx context.Context, rotation Rotation) (*Client, er
 
 // recordRotations writes to the ledger the rotations that it lacks, because the nodes were down when they happened.
 func (rg *registrar) recordRotations(ctx context.Context) error {
-	ids, failed := store.Collect(ctx, rg.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients`)
+	ids, err := store.Collect(ctx, rg.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients`)
+	if err != nil {
+		return err
+	}
+	var failed error // The first failure is reported, and does not hold up the other apps.
 	for _, id := range ids {
-		record, err := rg.clients.registered(ctx, id)
-		if err == nil {
-			var app *apps.App
-			if app, err = apps.Lookup(rg.cfg.Ledger, id); err == nil && app.Rotations < record.Rotations {
-				err = apps.Rotate(ctx, rg.cfg.Ledger, id, record.Rotations)
-			}
-		}
-		if !is(err, reason.UnknownApp) {
-			failed = cmp.Or(failed, err)
+		err := rg.recordRotation(ctx, id)
+		if failed == nil && !is(err, reason.UnknownApp) {
+			failed = err
 		}
 	}
 	return failed
+}
+
+// recordRotation brings the ledger's count of one app's rotations up to date.
+func (rg *registrar) recordRotation(ctx context.Context, id string) error {
+	record, err := rg.clients.registered(ctx, id)
+	if err != nil {
+		return err
+	}
+	app, err := apps.Lookup(rg.cfg.Ledger, id)
+	if err != nil {
+		return err
+	}
+	if app.Rotations >= record.Rotations {
+		return nil
+	}
+	return apps.Rotate(ctx, rg.cfg.Ledger, id, record.Rotations)
 }
 
 func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, err error) {
@@ -179,7 +192,7 @@ func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, 
 	}
 	r.Retired = slices.DeleteFunc(r.Retired, func(c retiredCredential) bool { return !now.Before(c.Expires) })
 	r.JWKS = rotation.JWKS
-	r.Rotations = r.Rotations + 1
+	r.Rotations++
 	switch {
 	case r.public():
 		return "", reason.New(reason.BadApp, "a %s app has no secret and no keys", r.Kind)

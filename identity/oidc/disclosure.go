@@ -4,7 +4,6 @@ package oidc
 // The ledger has each step, so the regulator can repeat a request after any failure.
 
 import (
-	"cmp"
 	"context"
 	"crypto/subtle"
 
@@ -72,8 +71,11 @@ func (d *disclosures) referralOf(
 		return f, "", err
 	}
 	entry, err := d.cfg.Persons.Entry(did)
-	if err != nil || entry.Status == login.Erased {
-		return f, "", cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
+	if err != nil {
+		return f, "", err
+	}
+	if entry.Status == login.Erased {
+		return f, "", reason.New(reason.UnknownSubject, "")
 	}
 	// A sector has no slash, so this salt cannot be the sub at any app.
 	return disclosure.Referral{ID: r.ID, DID: did, Salt: keyedHash(secret, "disclosure/"+r.ID)}, entry.Operator, nil
@@ -101,8 +103,11 @@ func (d *disclosures) preview(ctx context.Context, o disclosure.Opening) (*discl
 			"%s has been told neither the sub nor the person; the app's operator needs the request file", self)
 	}
 	f, home, err := d.referralOf(ctx, r, o.Subject)
-	if err != nil || home != self {
-		return &disclosure.Result{Operator: home}, err
+	if err != nil {
+		return nil, err
+	}
+	if home != self {
+		return &disclosure.Result{Operator: home}, nil
 	}
 	return d.resultOf(ctx, r, f.DID)
 }
@@ -117,8 +122,11 @@ func (d *disclosures) findSubject(ctx context.Context, sector, sub string) (did 
 	for after := ""; ; {
 		rows, err := store.Collect(ctx, d.cfg.DB, func(r *row) []any { return []any{&r.did, &r.secret} },
 			`SELECT did, secret FROM oidc_subjects WHERE did > $1 ORDER BY did LIMIT 1000`, after)
-		if err != nil || len(rows) == 0 {
-			return "", nil, cmp.Or[error](err, reason.New(reason.UnknownSubject, ""))
+		if err != nil {
+			return "", nil, err
+		}
+		if len(rows) == 0 {
+			return "", nil, reason.New(reason.UnknownSubject, "")
 		}
 		for _, r := range rows {
 			if r.secret, err = d.cfg.Secrets.Decrypt("oidc_subjects.secret", r.did, r.secret); err != nil {
@@ -171,9 +179,10 @@ func (d *disclosures) disclosePerson(
 		return answer, err
 	}
 	result, err := d.resultOf(ctx, r, referral.DID)
-	if err == nil {
-		err = d.audit.recordRelease(ctx, "regulator:"+r.Regulator, referral.DID, "via=disclosure request="+r.ID)
+	if err != nil {
+		return answer, err
 	}
+	err = d.audit.recordRelease(ctx, "regulator:"+r.Regulator, referral.DID, "via=disclosure request="+r.ID)
 	if err != nil {
 		return answer, err
 	}
@@ -189,6 +198,9 @@ func (d *disclosures) resultOf(ctx context.Context, r *disclosure.Request, did s
 		return nil, err
 	}
 	consented, err := d.cfg.Persons.EverConsented(ctx, who.DID, r.App)
+	if err != nil {
+		return nil, err
+	}
 	return &disclosure.Result{
 		DID:       who.DID,
 		Operator:  d.cfg.Ledger.Operator(),
@@ -196,5 +208,5 @@ func (d *disclosures) resultOf(ctx context.Context, r *disclosure.Request, did s
 		Phone:     who.Phone,
 		Claims:    who.Claims,
 		Consented: consented,
-	}, err
+	}, nil
 }

@@ -155,7 +155,9 @@ func (so *signOn) welcomeBack(w http.ResponseWriter, r *http.Request, s *session
 		return reason.New(reason.LoginNotPending, "")
 	}
 	s.State = stateDenied
-	switch ticket, refusal := r.FormValue("ticket"), r.FormValue("reason"); {
+	ticket := r.FormValue("ticket")
+	refusal := r.FormValue("reason")
+	switch {
 	case ticket != "":
 		s.Remote = &visit{Operator: r.FormValue("operator"), Ticket: ticket}
 		if err := so.approveVisitor(ctx, s); err != nil {
@@ -175,10 +177,10 @@ func (so *signOn) welcomeBack(w http.ResponseWriter, r *http.Request, s *session
 // approveVisitor approves a session with its home operator's release, unless that falls short of the app's demand.
 func (so *signOn) approveVisitor(ctx context.Context, s *session) error {
 	released, err := so.releaser.release(ctx, s, false)
-	if err == nil {
-		err = so.sessions.countApproval(released.DID + " " + s.Ask.ClientID)
-	}
 	if err != nil {
+		return err
+	}
+	if err := so.sessions.countApproval(released.DID + " " + s.Ask.ClientID); err != nil {
 		return err
 	}
 	if s.Subject, err = so.subjects.of(ctx, released.DID, false, released.Seed, s.Ask.ClientID); err != nil {
@@ -188,7 +190,8 @@ func (so *signOn) approveVisitor(ctx context.Context, s *session) error {
 		s.Refusal, _ = reason.CodeOf(unmet)
 		return nil
 	}
-	s.DID, s.Scopes = released.DID, grantedScopes(s.Ask.Scopes, released.Claims)
+	s.DID = released.DID
+	s.Scopes = grantedScopes(s.Ask.Scopes, released.Claims)
 	s.Remote.Session = released.SessionID
 	s.advance(stateApproved, so.cfg.Now().Add(answerLifetime))
 	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator+claimsDetail(released.Claims))

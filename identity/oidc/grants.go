@@ -4,7 +4,6 @@ package oidc
 // row.
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -30,7 +29,9 @@ func (pr *protocol) Client(ctx context.Context, id string) (*goidc.Client, error
 		return nil, pr.responder.protocolError(err)
 	}
 	x := exchangeOf(ctx)
-	if x.app, x.appID = record, id; record.public() && x.r.URL.Path == introspectionPath { // RFC 7662, section 2.1
+	x.app = record
+	x.appID = id
+	if record.public() && x.r.URL.Path == introspectionPath { // RFC 7662, section 2.1
 		return nil, goidc.ErrNotFound
 	}
 	hashes, keys := record.credentials(pr.cfg.Now())
@@ -74,10 +75,13 @@ func (pr *protocol) useAssertion(ctx context.Context, jti string) error {
 	fresh, err := pr.writer.Exec(ctx,
 		`INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
 		digest(exchangeOf(ctx).appID+" "+jti), pr.cfg.Now().Add(2*assertionLifetime).UnixMilli())
-	if err == nil && !fresh {
+	if err != nil {
+		return err
+	}
+	if !fresh {
 		return errors.New("the assertion has been used before")
 	}
-	return err
+	return nil
 }
 
 // expiry returns a time that makes the library, which has its own clock, agree on whether a session has expired.
@@ -168,8 +172,12 @@ func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof boo
 	if err := x.app.checkRights(s); err != nil {
 		return pr.responder.protocolError(err)
 	}
-	if x.audience, err = resourcesOf(x.form, x.app.Origin, pr.cfg.Issuer); err != nil || s.Flow == flowClient {
+	x.audience, err = resourcesOf(x.form, x.app.Origin, pr.cfg.Issuer)
+	if err != nil {
 		return err
+	}
+	if s.Flow == flowClient {
+		return nil
 	}
 	if len(x.audience) == 0 {
 		x.audience = s.Ask.Resources
@@ -177,9 +185,14 @@ func (pr *protocol) prepareTokens(ctx context.Context, s *session, withProof boo
 	if len(x.audience) == 0 {
 		x.audience = []string{x.app.Origin}
 	}
-	if x.release, err = pr.releaser.release(ctx, s, withProof); err == nil && s.State == stateRedeemed {
-		err = pr.audit.recordClaims(ctx, "app:"+x.appID, "refresh", x.release)
+	x.release, err = pr.releaser.release(ctx, s, withProof)
+	if err != nil {
+		return pr.responder.protocolError(err)
 	}
+	if s.State != stateRedeemed {
+		return nil
+	}
+	err = pr.audit.recordClaims(ctx, "app:"+x.appID, "refresh", x.release)
 	return pr.responder.protocolError(err)
 }
 
@@ -209,8 +222,10 @@ func (pr *protocol) repeatsRefresh(ctx context.Context, s *session) bool {
 func (pr *protocol) refuseReuse(ctx context.Context, s *session) error {
 	s.outcome = &audittrail.Event{Actor: "app:" + s.Ask.ClientID, Action: "token.refresh", Target: "person:" + s.DID,
 		Result: reason.RefreshTokenReused.String()}
-	err := pr.notices.endNow(ctx, s)
-	return pr.responder.protocolError(cmp.Or[error](err, reason.New(reason.RefreshTokenReused, "")))
+	if err := pr.notices.endNow(ctx, s); err != nil {
+		return pr.responder.protocolError(err)
+	}
+	return pr.responder.protocolError(reason.New(reason.RefreshTokenReused, ""))
 }
 
 // GrantByAuthCode implements goidc.AuthManager. The library ends the login after any fault in the request, and checks
@@ -284,12 +299,13 @@ func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *go
 func (pr *protocol) inspect(ctx context.Context, s *session) error {
 	x := exchangeOf(ctx)
 	owner, err := pr.clients.get(ctx, s.Ask.ClientID)
-	if err == nil {
-		err = owner.checkRights(s)
+	if err != nil {
+		return err
+	}
+	if err := owner.checkRights(s); err != nil {
+		return err
 	}
 	switch {
-	case err != nil:
-		return err
 	case x.r.URL.Path == userinfoPath && s.Flow == flowClient,
 		x.r.URL.Path == introspectionPath && x.appID != s.Ask.ClientID &&
 			(!owner.public() || owner.Origin != x.app.Origin || owner.Sector != x.app.Sector):
@@ -330,16 +346,22 @@ func (*protocol) userinfo(ctx context.Context, _ *goidc.Grant) map[string]any {
 // Grant implements goidc.GrantManager. The library calls it with the id in a verified access token.
 func (pr *protocol) Grant(ctx context.Context, id string) (*goidc.Grant, error) {
 	s, err := pr.sessions.get(ctx, id)
-	if err == nil && s.State != stateRedeemed {
-		err = reason.New(reason.LoginEnded, "")
-	}
-	if path := exchangeOf(ctx).r.URL.Path; err == nil && (path == userinfoPath || path == introspectionPath) {
-		if err = pr.inspect(ctx, s); err == nil && path == userinfoPath {
-			err = pr.prepareUserinfo(ctx, s)
-		}
-	}
 	if err != nil {
 		return nil, pr.responder.protocolError(err)
+	}
+	if s.State != stateRedeemed {
+		return nil, pr.responder.protocolError(reason.New(reason.LoginEnded, ""))
+	}
+	path := exchangeOf(ctx).r.URL.Path
+	if path == userinfoPath || path == introspectionPath {
+		if err := pr.inspect(ctx, s); err != nil {
+			return nil, pr.responder.protocolError(err)
+		}
+	}
+	if path == userinfoPath {
+		if err := pr.prepareUserinfo(ctx, s); err != nil {
+			return nil, pr.responder.protocolError(err)
+		}
 	}
 	return pr.grant(ctx, s), nil
 }
@@ -359,11 +381,16 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 		err := pr.sessions.save(ctx, s)
 		if is(err, reason.LoginNotPending) { // Another request has just used the same token.
 			s, err = pr.sessions.get(ctx, s.id)
-			if err == nil && s.State == stateRedeemed && !pr.repeatsRefresh(ctx, s) {
-				return pr.refuseReuse(ctx, s)
-			} else if err == nil && s.State != stateRedeemed {
-				err = reason.New(reason.LoginEnded, "")
+			if err != nil {
+				return pr.responder.protocolError(err)
 			}
+			if s.State != stateRedeemed {
+				return pr.responder.protocolError(reason.New(reason.LoginEnded, ""))
+			}
+			if !pr.repeatsRefresh(ctx, s) {
+				return pr.refuseReuse(ctx, s)
+			}
+			return nil
 		}
 		return pr.responder.protocolError(err)
 	case s.Flow == flowClient:

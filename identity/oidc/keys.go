@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -189,8 +188,10 @@ func (tk *tokenKeys) replace(ctx context.Context) error {
 		`SELECT coalesce(max(generation), 0) + 1 FROM oidc_keys`).Scan(&next); err != nil {
 		return fmt.Errorf("replacing the token keys: %w", err)
 	}
-	err := cmp.Or(tk.cfg.Secrets.DeleteKey(ctx, cookieKeyName), tk.addGeneration(ctx, next, tk.cfg.Now()))
-	if err != nil {
+	if err := tk.cfg.Secrets.DeleteKey(ctx, cookieKeyName); err != nil {
+		return err
+	}
+	if err := tk.addGeneration(ctx, next, tk.cfg.Now()); err != nil {
 		return err
 	}
 	if _, err := tk.writer.Exec(ctx, `DELETE FROM oidc_keys WHERE generation < $1`, next); err != nil {
@@ -214,10 +215,13 @@ func (tk *tokenKeys) noticeReplacement(ctx context.Context, requests []struct{})
 	defer cancel()
 	var oldest int64
 	err := tk.reader.QueryRowContext(ctx, `SELECT coalesce(min(generation), 0) FROM oidc_keys`).Scan(&oldest)
-	if err == nil && oldest > tk.ring().oldest {
-		err = tk.load(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return requests, err
+	if oldest <= tk.ring().oldest {
+		return requests, nil
+	}
+	return requests, tk.load(ctx)
 }
 
 // publish puts the keys on the ledger. It repeats that if another instance has replaced them in the meantime.
@@ -232,8 +236,11 @@ func (tk *tokenKeys) publish(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := tk.refresh(ctx); err != nil || tk.ring().oldest == ring.oldest {
+		if err := tk.refresh(ctx); err != nil {
 			return err
+		}
+		if tk.ring().oldest == ring.oldest {
+			return nil
 		}
 	}
 }

@@ -30,7 +30,10 @@ type registrar struct {
 
 // register implements Provider.RegisterApp.
 func (rg *registrar) register(ctx context.Context, r Registration) (*Client, error) {
-	if err := cmp.Or(r.normalise(), rg.admission.checkRegistration(ctx, &r, nil)); err != nil {
+	if err := r.normalise(); err != nil {
+		return nil, err
+	}
+	if err := rg.admission.checkRegistration(ctx, &r, nil); err != nil {
 		return nil, err
 	}
 	id := apps.NewID(rg.cfg.Ledger.Operator())
@@ -111,12 +114,16 @@ func (u *Update) apply(r *clientRecord) error {
 	if r.Exempt && u.Exempt != nil && !*u.Exempt {
 		r.Epoch++
 	}
-	r.Name, r.IDTokenAlg = cmp.Or(u.Name, r.Name), cmp.Or(u.IDTokenAlg, r.IDTokenAlg)
+	r.Name = cmp.Or(u.Name, r.Name)
+	r.IDTokenAlg = cmp.Or(u.IDTokenAlg, r.IDTokenAlg)
 	r.RedirectURIs = *cmp.Or(u.RedirectURIs, &r.RedirectURIs)
 	r.PostLogoutRedirectURIs = *cmp.Or(u.PostLogoutRedirectURIs, &r.PostLogoutRedirectURIs)
 	r.BackchannelLogoutURI = *cmp.Or(u.BackchannelLogoutURI, &r.BackchannelLogoutURI)
-	r.CIBA, r.SIMSwap, r.Exempt = *cmp.Or(u.CIBA, &r.CIBA), *cmp.Or(u.SIMSwap, &r.SIMSwap), *cmp.Or(u.Exempt, &r.Exempt)
-	r.Operators, r.Group = *cmp.Or(u.Operators, &r.Operators), *cmp.Or(u.Group, &r.Group)
+	r.CIBA = *cmp.Or(u.CIBA, &r.CIBA)
+	r.SIMSwap = *cmp.Or(u.SIMSwap, &r.SIMSwap)
+	r.Exempt = *cmp.Or(u.Exempt, &r.Exempt)
+	r.Operators = *cmp.Or(u.Operators, &r.Operators)
+	r.Group = *cmp.Or(u.Group, &r.Group)
 	return r.normalise()
 }
 
@@ -125,12 +132,17 @@ func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
 	var before Registration
 	record, err := rg.changeClient(ctx, u.ID, func(r *clientRecord) error {
 		before = r.Registration
-		err := cmp.Or(u.apply(r), rg.admission.checkRegistration(ctx, &r.Registration, before.Operators))
-		if err == nil && u.Announce != nil {
+		if err := u.apply(r); err != nil {
+			return err
+		}
+		if err := rg.admission.checkRegistration(ctx, &r.Registration, before.Operators); err != nil {
+			return err
+		}
+		if u.Announce != nil {
 			u.Announce(before, r.Registration)
 		}
-		if err != nil || r.Name == before.Name {
-			return err
+		if r.Name == before.Name {
+			return nil
 		}
 		c, err := rg.checkClient(ctx, u.ID, r, "")
 		if err != nil {
@@ -174,14 +186,15 @@ func (rg *registrar) endAll(ctx context.Context, id string) error {
 func (rg *registrar) endRefused(ctx context.Context, id string, app *clientRecord) error {
 	for after := ""; ; {
 		page, err := rg.sessions.atApp(ctx, id, after)
-		if err != nil || len(page) == 0 {
-			return store.Wrap("listing the app's logins", err)
+		if err != nil {
+			return fmt.Errorf("listing the app's logins: %w", err)
+		}
+		if len(page) == 0 {
+			return nil
 		}
 		var refused []*session
 		for _, s := range page {
-			if err = app.checkRights(s); err == nil && s.Subject != "" {
-				err = rg.admission.admit(ctx, app, s.DID, s.Remote)
-			}
+			err := rg.checkLogin(ctx, app, s)
 			if is(err, reason.LoginEnded, reason.NotAdmitted) {
 				refused = append(refused, s)
 			} else if err != nil {
@@ -193,6 +206,17 @@ func (rg *registrar) endRefused(ctx context.Context, id string, app *clientRecor
 		}
 		after = page[len(page)-1].id
 	}
+}
+
+// checkLogin fails with reason.LoginEnded or reason.NotAdmitted if an app's registration does not allow a login.
+func (rg *registrar) checkLogin(ctx context.Context, app *clientRecord, s *session) error {
+	if err := app.checkRights(s); err != nil {
+		return err
+	}
+	if s.Subject == "" {
+		return nil
+	}
+	return rg.admission.admit(ctx, app, s.DID, s.Remote)
 }
 
 // remove implements Provider.RemoveApp.
@@ -264,8 +288,11 @@ func (rg *registrar) changeClient(
 		}
 		saved, err := rg.writer.Exec(ctx, `UPDATE oidc_clients SET data = $2 WHERE id = $1 AND data = $3`,
 			id, string(encoded), record.stored)
-		if saved || err != nil {
-			return record, err
+		if err != nil {
+			return nil, err
+		}
+		if saved {
+			return record, nil
 		}
 	}
 }

@@ -75,13 +75,16 @@ func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
 		err := t.db.QueryRowContext(ctx,
 			`SELECT count(*) FROM oidc_sessions WHERE sender IS NOT NULL AND sender LIKE $1 AND purge_at > $2`,
 			addressPrefix+"%", now.UnixMilli()).Scan(&t.anonymous)
-		if excess := t.anonymous - maxAnonymous; err == nil && excess > 0 {
+		if err != nil {
+			return 0, err
+		}
+		if excess := t.anonymous - maxAnonymous; excess > 0 {
 			_, err = t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id IN (SELECT id FROM oidc_sessions
 				WHERE sender LIKE $1 AND purge_at > $2 ORDER BY purge_at LIMIT $3)`, addressPrefix+"%",
 				now.UnixMilli(), excess)
-		}
-		if err != nil {
-			return 0, err
+			if err != nil {
+				return 0, err
+			}
 		}
 		t.counted = now
 	}
@@ -112,6 +115,9 @@ func (bs *browsers) trim(ctx context.Context) error {
 	}
 	for _, did := range dids {
 		list, err := bs.sessions.of(ctx, did)
+		if err != nil {
+			return err
+		}
 		kept := map[string]int{}
 		newer := map[string]bool{}
 		for _, s := range list {
@@ -121,16 +127,17 @@ func (bs *browsers) trim(ctx context.Context) error {
 			}
 			newer[sid] = true
 			kept[s.Ask.ClientID]++
-			switch {
-			case kept[s.Ask.ClientID] <= maxKept || err != nil:
-			case s.Flow == flowBrowser:
+			if kept[s.Ask.ClientID] <= maxKept {
+				continue
+			}
+			if s.Flow == flowBrowser {
 				err = bs.end(ctx, s, "by=limit")
-			default:
+			} else {
 				err = bs.notices.endNow(ctx, s)
 			}
-		}
-		if err != nil {
-			return err
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -154,15 +161,19 @@ func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any)
 		if allowed, err = t.currentAllowance(ctx); err != nil {
 			return err
 		}
-		query = query + ` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`
+		query += ` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`
 		args = append(args, allowed)
 	}
-	if stored, err := t.writer.ExecThen(ctx, s.event, query+` ON CONFLICT DO NOTHING`, args...); stored || err != nil {
+	stored, err := t.writer.ExecThen(ctx, s.event, query+` ON CONFLICT DO NOTHING`, args...)
+	if err != nil {
 		return err
+	}
+	if stored {
+		return nil
 	}
 	var exists bool
 	var used int
-	err := t.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM oidc_sessions WHERE id = $1),
+	err = t.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM oidc_sessions WHERE id = $1),
 		(SELECT count(*) FROM oidc_sessions WHERE sender = $2 AND purge_at > $3)`, s.id, s.sender, now).Scan(&exists,
 		&used)
 	switch {

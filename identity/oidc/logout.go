@@ -68,10 +68,12 @@ func (l *logouts) readLogout(r *http.Request) (page pages.Logout, h *hint, err e
 	switch {
 	case is(err, reason.UnknownApp, reason.AppUnproved):
 		return bad("id_token_hint or client_id must name a registered and proved app")
-	case err == nil && page.RedirectURI != "" && !redirectsTo(app.Kind, app.PostLogoutRedirectURIs, page.RedirectURI):
+	case err != nil:
+		return page, h, err
+	case page.RedirectURI != "" && !redirectsTo(app.Kind, app.PostLogoutRedirectURIs, page.RedirectURI):
 		return bad("post_logout_redirect_uri is not registered for the app")
 	}
-	return page, h, err
+	return page, h, nil
 }
 
 // logout signs a browser out. Any site can send the browser here, so the person must confirm unless the request has an
@@ -126,11 +128,13 @@ func (l *logouts) logoutForOperator(ctx context.Context, in envelope) (out envel
 		return out, err
 	}
 	b, err := l.browsers.byID(ctx, l.hasher.browserID(q.SessionID, "operator "+from.Name))
-	if b != nil {
-		err = l.browsers.end(ctx, b, "by="+from.Name)
-	}
 	if err != nil {
 		return out, err
+	}
+	if b != nil {
+		if err := l.browsers.end(ctx, b, "by="+from.Name); err != nil {
+			return out, err
+		}
 	}
 	out.JWT, err = l.peers.seal(typeLoggedOut, from.Name, struct{}{})
 	return out, err
@@ -145,23 +149,34 @@ func (l *logouts) endVisits(ctx context.Context, in envelope) (out envelope, err
 		return out, err
 	}
 	for _, id := range n.Visits[:min(len(n.Visits), maxVisitsInNotice)] {
-		s, err := l.sessions.get(ctx, id)
-		switch {
-		case err != nil || s.Remote == nil || s.Remote.Operator != from.Name:
-		case !n.Logout:
-			err = l.notices.endNow(ctx, s)
-		default:
-			var b *session
-			b, err = l.browsers.byID(ctx, s.Browser)
-			if b != nil {
-				b.Remote = nil // The home operator needs no notice.
-				err = l.browsers.end(ctx, b, "by="+from.Name)
-			}
-		}
+		err := l.endVisit(ctx, id, from.Name, n.Logout)
 		if err != nil && !is(err, reason.LoginNotPending) {
 			return out, err
 		}
 	}
 	out.JWT, err = l.peers.seal(typeLoggedOut, from.Name, struct{}{})
 	return out, err
+}
+
+// endVisit ends a session if home is its person's operator. With logout, it signs the session's browser out.
+func (l *logouts) endVisit(ctx context.Context, id, home string, logout bool) error {
+	s, err := l.sessions.get(ctx, id)
+	if err != nil {
+		return err
+	}
+	if s.Remote == nil || s.Remote.Operator != home {
+		return nil
+	}
+	if !logout {
+		return l.notices.endNow(ctx, s)
+	}
+	b, err := l.browsers.byID(ctx, s.Browser)
+	if err != nil {
+		return err
+	}
+	if b == nil {
+		return nil
+	}
+	b.Remote = nil // The home operator needs no notice.
+	return l.browsers.end(ctx, b, "by="+home)
 }

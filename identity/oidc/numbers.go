@@ -52,7 +52,7 @@ func (r *release) verifyNumber(check func(number string) error) error {
 	if numbers.Refused(err) {
 		r.Line.Phone = ""
 		r.Line.BySIM = false
-		err = nil
+		return nil
 	}
 	return err
 }
@@ -73,12 +73,14 @@ type numberVerifier struct {
 func (v *numberVerifier) verifyOwnNumber(ctx context.Context, r *release) error {
 	r.Home = v.cfg.Ledger.Operator()
 	return r.verifyNumber(func(number string) (err error) {
-		if r.Statement, err = v.numbers.CheckOwn(ctx, r.DID, number); err == nil && r.Statement == nil {
+		r.Statement, err = v.numbers.CheckOwn(ctx, r.DID, number)
+		if err != nil {
+			return err
+		}
+		if r.Statement == nil {
 			r.NumberSalt = v.hasher.numberSalt(number, r.DID)
 		}
-		if err == nil {
-			r.FormerOwners, err = v.numbers.FormerOwners(ctx, r.DID, number)
-		}
+		r.FormerOwners, err = v.numbers.FormerOwners(ctx, r.DID, number)
 		return err
 	})
 }
@@ -103,11 +105,14 @@ func (v *numberVerifier) verifyVisitorNumber(ctx context.Context, r *release, ho
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
 	if r.Attributes["phone_number_verified"] == false { // Many apps ignore the flag.
 		delete(r.Attributes, "phone_number")
 		delete(r.Attributes, "phone_number_verified")
 	}
-	return err
+	return nil
 }
 
 // renewStatements implements Provider.RenewStatements.
@@ -150,9 +155,10 @@ func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out enve
 		return out, err
 	}
 	page, err := v.numbers.Notices(ctx, after)
-	if err == nil {
-		out.JWT, err = v.peers.seal(typeNotices, from.Name, page)
+	if err != nil {
+		return out, err
 	}
+	out.JWT, err = v.peers.seal(typeNotices, from.Name, page)
 	return out, err
 }
 
@@ -160,6 +166,9 @@ func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out enve
 // Another operator's outage is no failure, because it harms only that operator's own subscribers.
 func (v *numberVerifier) copyNotices(ctx context.Context, copiers map[string]*numbers.Copier) error {
 	others, err := v.peers.others()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	errs := make([]error, len(others))
@@ -187,5 +196,5 @@ func (v *numberVerifier) copyNotices(ctx context.Context, copiers map[string]*nu
 	}
 	copying.Wait()
 	v.quotas.Store(&quotas)
-	return errors.Join(append(errs, err)...)
+	return errors.Join(errs...)
 }

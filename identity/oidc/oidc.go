@@ -310,11 +310,16 @@ func (p *Provider) Run(ctx context.Context) {
 	daemon.Every(ctx, p.cfg.Logger, "maintain the login provider", time.Minute, func(ctx context.Context) error {
 		err := p.Maintain(ctx)
 		tried()
-		if err == nil && wallclock.Age(swept, p.cfg.Now()) > time.Hour {
-			err = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.browsers.trim(ctx),
-				p.cfg.Persons.WithdrawFromRemovedApps(ctx))
-			swept = p.cfg.Now()
+		if err != nil {
+			return err
 		}
+		if wallclock.Age(swept, p.cfg.Now()) <= time.Hour {
+			return nil
+		}
+		// These jobs are independent, so each runs even if another fails.
+		err = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.browsers.trim(ctx),
+			p.cfg.Persons.WithdrawFromRemovedApps(ctx))
+		swept = p.cfg.Now()
 		return err
 	})
 }
@@ -332,8 +337,13 @@ func (p *Provider) Maintain(ctx context.Context) error {
 			return fmt.Errorf("deleting expired logins: %w", err)
 		}
 	}
-	err := p.keys.publish(ctx) // This also reads the operators' names.
-	return cmp.Or(err, p.pages.Rename(p.cfg.name()))
+	// Publishing also reads the operators' names. It may have read a new name even if it fails afterwards.
+	publishErr := p.keys.publish(ctx)
+	renameErr := p.pages.Rename(p.cfg.name())
+	if publishErr != nil {
+		return publishErr
+	}
+	return renameErr
 }
 
 // originOf returns the origin of a URL, or "" unless it is https or on the local machine.

@@ -62,13 +62,14 @@ func (p *linkPages) onLink(h func(http.ResponseWriter, *http.Request, *session) 
 			p.cookies.set(w, p.cookies.siteCookie(passCookie), pass, "/", 2*passPeriod)
 		}
 		s, err := p.cookies.resume(r)
-		if is(err, reason.WrongBrowser, reason.LoginNotPending) ||
-			err == nil &&
-				(s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime) {
-			err = reason.New(reason.BadOnboardingLink, "")
+		if is(err, reason.WrongBrowser, reason.LoginNotPending) {
+			return reason.New(reason.BadOnboardingLink, "")
 		}
 		if err != nil {
 			return err
+		}
+		if s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime {
+			return reason.New(reason.BadOnboardingLink, "")
 		}
 		return h(w, r, s)
 	}

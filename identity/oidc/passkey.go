@@ -79,7 +79,10 @@ func newRelyingParty(cfg *Config, host string) (*relyingParty, error) {
 		RPOrigins: []string{cfg.Issuer},
 		AuthenticatorSelection: wire.AuthenticatorSelection{ResidentKey: wire.ResidentKeyRequirementRequired,
 			RequireResidentKey: wire.ResidentKeyRequired(), UserVerification: wire.VerificationRequired}})
-	return &relyingParty{cfg: cfg, host: host, library: library}, err
+	if err != nil {
+		return nil, err
+	}
+	return &relyingParty{cfg: cfg, host: host, library: library}, nil
 }
 
 // assertionOptions returns the options with which any passkey signs a message.
@@ -132,11 +135,15 @@ func (rp *relyingParty) verifyAssertion(
 		return nil, a, reason.New(reason.BadPersonSignature, "the passkey's signature counter has gone backwards")
 	}
 	if used.Authenticator.SignCount != stored.Authenticator.SignCount {
-		if encoded, err = json.Marshal(used); err == nil {
-			err = rp.cfg.Persons.UpdateCredential(ctx, used.ID, encoded)
+		updated, err := json.Marshal(used)
+		if err != nil {
+			return nil, a, err
+		}
+		if err := rp.cfg.Persons.UpdateCredential(ctx, used.ID, updated); err != nil {
+			return nil, a, err
 		}
 	}
-	return who, a, err
+	return who, a, nil
 }
 
 func (rp *relyingParty) ceremonyData(user passkeyUser, challenge string) webauthn.SessionData {
@@ -158,10 +165,13 @@ func (rp *relyingParty) descriptors(
 	ctx context.Context, who *person.Person,
 ) (list []wire.CredentialDescriptor, err error) {
 	passkeys, err := rp.cfg.Persons.Passkeys(ctx, who)
+	if err != nil {
+		return nil, err
+	}
 	for _, k := range passkeys {
 		list = append(list, wire.CredentialDescriptor{Type: wire.PublicKeyCredentialType, CredentialID: k.CredentialID})
 	}
-	return list, err
+	return list, nil
 }
 
 // creationOptions returns the options for a person's next passkey, with a random challenge.

@@ -7,7 +7,6 @@ package oidc
 // operator uses only the key that it has registered in that browser, so the old operator cannot substitute another.
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -58,7 +57,10 @@ func (p *porting) newLink(ctx context.Context, number, from string) (*PasskeyLin
 			"the link needs a number in E.164 form, and an issuer with a host name")
 	}
 	_, err := p.peers.other(from)
-	if err := cmp.Or(err, p.checkDestination(p.cfg.Ledger.Operator())); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := p.checkDestination(p.cfg.Ledger.Operator()); err != nil {
 		return nil, err
 	}
 	m := move{
@@ -69,10 +71,13 @@ func (p *porting) newLink(ctx context.Context, number, from string) (*PasskeyLin
 	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2)
 		ON CONFLICT (id) DO UPDATE SET purge_at = $2`,
 		p.hasher.portingLinkID(number), m.Expires.UnixMilli())
+	if err != nil {
+		return nil, store.Wrap("storing the porting link", err)
+	}
 	return &PasskeyLink{
 		URL:     p.cfg.Issuer + portInPath + "#" + p.cookies.stamp(arrivalCookie, encodeJSON(m)),
 		Expires: m.Expires,
-	}, store.Wrap("storing the porting link", err)
+	}, nil
 }
 
 // revokeLink implements Provider.RevokePortingLink.
@@ -93,10 +98,13 @@ func (p *porting) arrivalIn(ctx context.Context, link string) (move, error) {
 	newest, err := store.Found(p.cfg.DB.QueryRowContext(ctx,
 		`SELECT 1 FROM oidc_assertions WHERE id = $1 AND purge_at = $2`,
 		p.hasher.portingLinkID(m.Phone), m.Expires.UnixMilli()), new(int))
-	if err == nil && !newest {
-		err = reason.New(reason.PortingOutdated, "the link was revoked, or a newer one has replaced it")
+	if err != nil {
+		return m, err
 	}
-	return m, err
+	if !newest {
+		return m, reason.New(reason.PortingOutdated, "the link was revoked, or a newer one has replaced it")
+	}
+	return m, nil
 }
 
 func (p *porting) mount(mux *http.ServeMux) {
@@ -137,7 +145,10 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	old, err := p.peers.other(m.Operator)
-	if err := cmp.Or(err, p.sessions.countApproval(m.Phone)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := p.sessions.countApproval(m.Phone); err != nil {
 		return err
 	}
 	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: m.newcomer()},
@@ -151,7 +162,10 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 	s.NewKey = &pendingKey{Passkey: *passkey}
 	s.advance(stateIssued, p.cfg.Now().Add(moveLifetime))
 	sealed, err := p.peers.seal(typeMove, old.Name, passkey.Key)
-	if err := cmp.Or(err, p.sessions.save(r.Context(), s)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := p.sessions.save(r.Context(), s); err != nil {
 		return err
 	}
 	p.cookies.set(w, p.cookies.siteCookie(arrivalCookie), secret+"~"+in.Link, "/", moveLifetime)
@@ -165,7 +179,10 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 func (p *porting) receiveMove(w http.ResponseWriter, r *http.Request) error {
 	var key login.Key
 	to, err := p.peers.open(typeMove, r.FormValue("request"), &key)
-	if err := cmp.Or(err, key.Check()); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := key.Check(); err != nil {
 		return err
 	}
 	if err := p.checkDestination(to.Name); err != nil {
@@ -205,9 +222,12 @@ func (p *porting) permit(r *person.Porting) string {
 
 // sendToNewOperator returns the browser to the new operator with the request, but without the number and the new key.
 func (p *porting) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *session) error {
-	who, err1 := p.cfg.Persons.Get(r.Context(), s.DID)
-	to, err2 := p.peers.other(s.Ask.Operator)
-	if err := cmp.Or(err1, err2); err != nil {
+	who, err := p.cfg.Persons.Get(r.Context(), s.DID)
+	if err != nil {
+		return err
+	}
+	to, err := p.peers.other(s.Ask.Operator)
+	if err != nil {
 		return err
 	}
 	e := s.NewKey.Endorsement
@@ -235,10 +255,13 @@ func (p *porting) finishArrival(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var request person.Porting
 	m, err := p.arrivalIn(r.Context(), link)
-	if err != nil || !decodeJSON(r.FormValue("request"), &request) {
-		return cmp.Or[error](err, reason.New(reason.BadRequest, ""))
+	if err != nil {
+		return err
+	}
+	var request person.Porting
+	if !decodeJSON(r.FormValue("request"), &request) {
+		return reason.New(reason.BadRequest, "")
 	}
 	request.Phone = m.Phone
 	request.NewCard = nil

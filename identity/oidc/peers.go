@@ -52,10 +52,13 @@ type peers struct {
 // others returns the other operators' providers.
 func (p *peers) others() ([]Operator, error) {
 	all, err := p.cfg.Directory.Operators()
+	if err != nil {
+		return nil, err
+	}
 	return slices.DeleteFunc(slices.Clone(all), func(o Operator) bool {
 		u, err := url.Parse(o.Issuer)
 		return o.Name == p.cfg.Ledger.Operator() || err != nil || originOf(u) != o.Issuer
-	}), err
+	}), nil
 }
 
 func (p *peers) other(name string) (*Operator, error) {
@@ -118,9 +121,11 @@ func (p *peers) askHome(
 	if err != nil {
 		return err
 	}
-	if sealed, err = p.post(ctx, home.Issuer+q.path, sealed); is(err, expected...) {
+	sealed, err = p.post(ctx, home.Issuer+q.path, sealed)
+	if is(err, expected...) {
 		return err
-	} else if err != nil {
+	}
+	if err != nil {
 		p.cfg.Logger.Warn("a home operator does not answer", "home", name, "error", err)
 		if !errors.Is(err, context.Canceled) && p.cfg.OnFailure != nil {
 			p.cfg.OnFailure(name)
@@ -128,10 +133,13 @@ func (p *peers) askHome(
 		return reason.New(reason.HomeUnavailable, "%s", name)
 	}
 	from, err := p.open(q.response, sealed, response)
-	if err == nil && from.Name != name {
+	if err != nil {
+		return err
+	}
+	if from.Name != name {
 		return reason.New(reason.UntrustedOperator, "%s has answered for %s", from.Name, name)
 	}
-	return err
+	return nil
 }
 
 // post sends a sealed request and returns the sealed response.

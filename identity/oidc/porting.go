@@ -3,7 +3,6 @@ package oidc
 // This file carries the messages of number porting, which package person implements.
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/quorate-pki/quorate/daemon/store"
@@ -47,8 +46,12 @@ type porting struct {
 
 // checkDestination returns reason.NumberNotHeld unless people can port to an operator.
 func (p *porting) checkDestination(operator string) error {
-	if holds, err := p.numbers.HoldsRange(operator); holds || err != nil {
+	holds, err := p.numbers.HoldsRange(operator)
+	if err != nil {
 		return err
+	}
+	if holds {
+		return nil
 	}
 	return reason.New(reason.NumberNotHeld, "%s holds no number range, so nobody can port to it", operator)
 }
@@ -68,7 +71,13 @@ func (p *porting) portIn(ctx context.Context, r *person.Porting) (*person.Person
 			reason.PortingNotSigned, reason.PortingOutdated, reason.UnknownPerson, reason.PersonSuspended,
 			reason.KeyCoolingOff, reason.BadPersonSignature, reason.BadPersonData, reason.RecordMismatch,
 			reason.NumberNotHeld)
-		return answer.Record, cmp.Or(err, p.numbers.CheckArrival(ctx, arrival))
+		if err != nil {
+			return nil, err
+		}
+		if err := p.numbers.CheckArrival(ctx, arrival); err != nil {
+			return nil, err
+		}
+		return answer.Record, nil
 	})
 	if err != nil {
 		return nil, err
@@ -97,10 +106,10 @@ func (p *porting) portOut(ctx context.Context, in envelope) (out envelope, err e
 		return out, reason.New(reason.PortingNotSigned, "the person has not confirmed this number, operator and key")
 	}
 	record, err := p.cfg.Persons.PortOut(ctx, &r)
-	if err == nil {
-		err = p.audit.recordRelease(ctx, "operator:"+from.Name, r.DID, "via=porting")
-	}
 	if err != nil {
+		return out, err
+	}
+	if err := p.audit.recordRelease(ctx, "operator:"+from.Name, r.DID, "via=porting"); err != nil {
 		return out, err
 	}
 	out.JWT, err = p.peers.seal(typeHandover, from.Name, handover{record})

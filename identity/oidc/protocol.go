@@ -241,10 +241,12 @@ func (pr *protocol) describe() error {
 	}
 	delete(document, "registration_endpoint")
 	document["scopes_supported"] = slices.DeleteFunc(strings.Fields(pr.scopes), specialScope)
-	document["backchannel_logout_supported"], document["backchannel_logout_session_supported"] = true, true
+	document["backchannel_logout_supported"] = true
+	document["backchannel_logout_session_supported"] = true
 	document["ui_locales_supported"] = pages.Languages()
 	document["end_session_endpoint"] = pr.cfg.Issuer + logoutPath
-	document["request_parameter_supported"], document["request_uri_parameter_supported"] = false, false
+	document["request_parameter_supported"] = false
+	document["request_uri_parameter_supported"] = false
 	document["prompt_values_supported"] = []string{"none", "login", "consent", "select_account"}
 	document["introspection_endpoint_auth_methods_supported"] = []goidc.AuthnMethod{goidc.AuthnMethodSecretBasic,
 		goidc.AuthnMethodSecretPost, goidc.AuthnMethodPrivateKeyJWT}
@@ -326,7 +328,8 @@ func decodeBasicAuth(r *http.Request) {
 
 // prepare keeps a request's parameters in the exchange, and removes those that the library would refuse needlessly.
 func (pr *protocol) prepare(x *exchange) {
-	r, form := x.r, x.r.PostForm
+	r := x.r
+	form := x.r.PostForm
 	if r.Method != http.MethodPost {
 		form = r.Form
 	}

@@ -21,6 +21,9 @@ const shownSignIns = 10
 // signInsOf returns a person's recent sign-ins from the audit trail, including those that they refused.
 func (p *accountPages) signInsOf(ctx context.Context, did string) (list []pages.SignInRecord, err error) {
 	records, err := p.cfg.Trail.Logins(ctx, "person:"+did, shownSignIns)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range records {
 		entry := pages.SignInRecord{Time: r.Time, Refused: r.Result != audittrail.OK}
 		if app, _, err := apps.Find(p.cfg.Ledger, strings.TrimPrefix(r.Target, "app:")); err == nil {
@@ -36,7 +39,7 @@ func (p *accountPages) signInsOf(ctx context.Context, did string) (list []pages.
 		}
 		list = append(list, entry)
 	}
-	return list, err
+	return list, nil
 }
 
 // showLost explains what to do about a lost phone. It needs no login, because the person may have no key left.
@@ -67,22 +70,24 @@ func (p *accountPages) reportLost(ctx context.Context, r *http.Request, a *accou
 		a.person = who
 	}
 	all, err := p.sessions.of(ctx, did)
+	failures = append(failures, err)
 	keep := append(p.outranking(all, a), a.session)
 	logins := slices.DeleteFunc(slices.Clone(all), func(s *session) bool {
 		return s.Flow == flowBrowser || s.id == a.session.id || p.outranks(s, a)
 	})
-	failures = append(failures, err, p.notices.endNow(ctx, logins...)) // A logout alone would spare offline access.
+	failures = append(failures, p.notices.endNow(ctx, logins...)) // A logout alone would spare offline access.
 	for _, b := range all {
 		if b.Flow == flowBrowser {
 			failures = append(failures, p.browsers.end(ctx, b, "by=lost-phone", keep...))
 		}
 	}
-	return errors.Join(append(failures, p.revokeCredentials(ctx, r, a),
-		p.cfg.Trail.Write(ctx, audittrail.Event{
-			Action: "person.lost-phone",
-			Target: "person:" + did,
-			Result: audittrail.OK,
-		}))...)
+	failures = append(failures, p.revokeCredentials(ctx, r, a))
+	failures = append(failures, p.cfg.Trail.Write(ctx, audittrail.Event{
+		Action: "person.lost-phone",
+		Target: "person:" + did,
+		Result: audittrail.OK,
+	}))
+	return errors.Join(failures...)
 }
 
 // outranks reports whether a session is a visit to the account page with a stronger key than that of a. Such a visit

@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -72,7 +71,8 @@ func (r *release) userinfo() map[string]any {
 // idToken returns the claims that the provider adds to an ID token.
 func (r *release) idToken() map[string]any {
 	claims := r.userinfo()
-	claims["acr"], claims["auth_time"] = r.ACR, r.AuthTime
+	claims["acr"] = r.ACR
+	claims["auth_time"] = r.AuthTime
 	if r.Proof != nil {
 		claims[phone.ProofClaim] = r.Proof
 	}
@@ -100,7 +100,9 @@ type releaser struct {
 func (rl *releaser) release(ctx context.Context, s *session, withProof bool) (*release, error) {
 	r, err := rl.releaseIfValid(ctx, s, withProof)
 	if is(err, reason.LoginEnded) && s.version > 0 {
-		err = cmp.Or(rl.notices.endNow(ctx, s), err)
+		if err := rl.notices.endNow(ctx, s); err != nil {
+			return nil, err
+		}
 	}
 	return r, err
 }
@@ -195,7 +197,10 @@ func (rl *releaser) releaseFromHome(ctx context.Context, s *session, withProof b
 		r.Consent.ClientID != s.Ask.ClientID || s.DID != "" && r.DID != s.DID {
 		return nil, reason.New(reason.UntrustedOperator, "%s has answered for another login", home)
 	}
-	if err := cmp.Or(rl.checkHome(ctx, r.DID, home), rl.admission.screenVisitor(r, s.Ask.Scopes, home)); err != nil {
+	if err := rl.checkHome(ctx, r.DID, home); err != nil {
+		return nil, err
+	}
+	if err := rl.admission.screenVisitor(r, s.Ask.Scopes, home); err != nil {
 		return nil, err
 	}
 	return r, rl.verifier.verifyVisitorNumber(ctx, r, home)
@@ -228,20 +233,28 @@ func (rl *releaser) releaseToOperator(ctx context.Context, in envelope) (out env
 		return out, err
 	}
 	s, err := rl.sessions.bySecret(ctx, flowOperator, q.Ticket)
-	if is(err, reason.LoginNotPending) || err == nil && (s.Ask.Operator != from.Name || rl.sessions.expired(s)) {
-		err = reason.New(reason.LoginEnded, "")
+	if is(err, reason.LoginNotPending) {
+		return out, reason.New(reason.LoginEnded, "")
 	}
 	if err != nil {
 		return out, err
+	}
+	if s.Ask.Operator != from.Name || rl.sessions.expired(s) {
+		return out, reason.New(reason.LoginEnded, "")
 	}
 	released, err := rl.release(ctx, s, q.WithProof)
-	if partOfLogin := q.First && rl.cfg.Now().Sub(s.AskedAt) < 2*answerLifetime; err == nil && !partOfLogin {
-		err = rl.audit.recordClaims(ctx, "operator:"+from.Name, "federation app="+s.Ask.ClientID, released)
-	}
 	if err != nil {
 		return out, err
 	}
-	released.Seed, released.SessionID = s.Subject, rl.hasher.sessionID(s.Browser, "operator "+from.Name)
+	partOfLogin := q.First && rl.cfg.Now().Sub(s.AskedAt) < 2*answerLifetime
+	if !partOfLogin {
+		err = rl.audit.recordClaims(ctx, "operator:"+from.Name, "federation app="+s.Ask.ClientID, released)
+		if err != nil {
+			return out, err
+		}
+	}
+	released.Seed = s.Subject
+	released.SessionID = rl.hasher.sessionID(s.Browser, "operator "+from.Name)
 	out.JWT, err = rl.peers.seal(typeRelease, from.Name, releaseResponse{q.Challenge, released})
 	return out, err
 }

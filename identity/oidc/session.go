@@ -270,7 +270,7 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	if !saved {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	s.version = s.version + 1
+	s.version++
 	s.outcome = nil
 	s.companion = nil
 	s.effect = nil
@@ -300,10 +300,13 @@ func (t *sessions) get(ctx context.Context, id string) (*session, error) {
 	var s *session
 	found, err := store.Found(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id),
 		newSession(&s)...)
-	if err == nil && !found {
+	if err != nil {
+		return nil, err
+	}
+	if !found {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
-	return s, err
+	return s, nil
 }
 
 // named returns the session that a token names. The caller must check the token.
@@ -314,10 +317,13 @@ func (t *sessions) named(ctx context.Context, token string) (*session, error) {
 // bySecret returns the session of a flow whose Secret is this token, or reason.LoginNotPending.
 func (t *sessions) bySecret(ctx context.Context, f flow, token string) (*session, error) {
 	s, err := t.named(ctx, token)
-	if err == nil && (s.Flow != f || !matches(s.Secret, token)) {
+	if err != nil {
+		return nil, err
+	}
+	if s.Flow != f || !matches(s.Secret, token) {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
-	return s, err
+	return s, nil
 }
 
 // sentTo returns the unapproved sessions of a target, newest first.
@@ -329,8 +335,11 @@ func (t *sessions) sentTo(ctx context.Context, target string) ([]*session, error
 // of returns the approved sessions of a person, newest first.
 func (t *sessions) of(ctx context.Context, did string) ([]*session, error) {
 	list, err := store.Collect(ctx, t.db, newSession, selectSessions+`did = $2`, t.now().UnixMilli(), did)
+	if err != nil {
+		return nil, err
+	}
 	slices.SortFunc(list, func(a, b *session) int { return b.AskedAt.Compare(a.AskedAt) })
-	return list, err
+	return list, nil
 }
 
 // atApp returns some of the approved sessions of an app whose ids follow after, in order. It scans the table, because

@@ -173,8 +173,12 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 		asked = claimsOf(s.Ask.Scopes)
 	}
 	if method != methodLink && r.PostFormValue("consent") == "" {
-		if shown, err := p.showConsent(w, r, s, method, number); shown || err != nil {
+		shown, err := p.showConsent(w, r, s, method, number)
+		if err != nil {
 			return err
+		}
+		if shown {
+			return nil
 		}
 	}
 	offered := intersect(asked, r.PostForm["claim"])
@@ -206,10 +210,13 @@ func (p *signInPages) askFromBrowser(r *http.Request, s *session, method, number
 			break
 		}
 	}
-	if err == nil && s.Personal {
+	if err != nil {
+		return err
+	}
+	if s.Personal {
 		return p.signOn.skipIdentification(r, s)
 	}
-	return err
+	return nil
 }
 
 // showConsent shows the consent screen, and reports whether it has. It comes before the signature, which must cover
@@ -218,15 +225,20 @@ func (p *signInPages) showConsent(
 	w http.ResponseWriter, r *http.Request, s *session, method, number string,
 ) (bool, error) {
 	frame, err := p.frame(s)
-	if err != nil || frame.Summary.SignInOnly() {
+	if err != nil {
 		return false, err
+	}
+	if frame.Summary.SignInOnly() {
+		return false, nil
 	}
 	s.Personal = method == methodPasskey
 	if s.Personal {
 		return false, nil
 	}
 	page := consentPage(frame, declinedIn(r, s))
-	page.Method, page.Phone, page.Pass = method, number, r.PostFormValue("pass")
+	page.Method = method
+	page.Phone = number
+	page.Pass = r.PostFormValue("pass")
 	p.pages.Render(w, r, http.StatusOK, page)
 	return true, nil
 }

@@ -8,7 +8,6 @@ package oidc
 // passkey cannot be relayed, so it counts for every consent.
 
 import (
-	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -51,7 +50,10 @@ func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, numb
 	case b != nil && b.Remote != nil && s.Flow == flowCode:
 		// Only the home operator knows whether the login still counts.
 		if home, err := so.admission.home(r.Context(), s, b.Remote.Operator); err == nil {
-			return cmp.Or(so.cookies.bind(w, r, s), so.referTo(w, r, s, home, true))
+			if err := so.cookies.bind(w, r, s); err != nil {
+				return err
+			}
+			return so.referTo(w, r, s, home, true)
 		}
 	case b != nil && b.Local != nil:
 		err := so.reuse(r, s, b, number)
@@ -82,13 +84,19 @@ func (so *signOn) reusableBrowser(r *http.Request, s *session) (*session, error)
 		return nil, nil
 	}
 	b, err := so.browsers.current(r)
-	if b == nil || so.sessions.expired(b) {
+	if err != nil {
 		return nil, err
+	}
+	if b == nil || so.sessions.expired(b) {
+		return nil, nil
 	}
 	if s.Ask.Subject != "" {
 		subject, err := so.subjects.of(r.Context(), b.DID, b.Local != nil, "", s.Ask.ClientID)
-		if subject != s.Ask.Subject {
+		if err != nil {
 			return nil, err
+		}
+		if subject != s.Ask.Subject {
+			return nil, nil
 		}
 	}
 	return b, nil
@@ -138,16 +146,22 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 // in. A card's session does not count, because an app may have relayed it into a browser of its own.
 func (so *signOn) skipIdentification(r *http.Request, s *session) error {
 	b, err := so.reusableBrowser(r, s)
-	if b == nil || b.Local == nil {
+	if err != nil {
 		return err
+	}
+	if b == nil || b.Local == nil {
+		return nil
 	}
 	who, key, err := approver(r.Context(), so.cfg.Persons, b)
 	if err != nil || key.Kind != login.Passkey {
 		return nil // The passkey will show who the person is.
 	}
 	d, err := so.approvals.remembered(r.Context(), who, &s.Ask)
-	if err != nil || !s.Ask.needsScreen(d) {
+	if err != nil {
 		return err
+	}
+	if !s.Ask.needsScreen(d) {
+		return nil
 	}
 	return so.approvals.askConsent(r.Context(), s, who, d)
 }
@@ -174,10 +188,10 @@ func (so *signOn) conclude(w http.ResponseWriter, r *http.Request, s *session) e
 // finish sends the browser of an approved or denied session to the app. The caller has checked the browser.
 func (so *signOn) finish(w http.ResponseWriter, r *http.Request, s *session) error {
 	app, err := so.clients.checkRedirect(r.Context(), s.Ask)
-	if err == nil {
-		err = so.admission.denyUnlessAdmitted(r.Context(), s, app)
-	}
 	if err != nil {
+		return err
+	}
+	if err := so.admission.denyUnlessAdmitted(r.Context(), s, app); err != nil {
 		return err
 	}
 	if s.State != stateApproved {
@@ -185,8 +199,9 @@ func (so *signOn) finish(w http.ResponseWriter, r *http.Request, s *session) err
 		return nil
 	}
 	code, err := so.browsers.issue(w, r, s, answerLifetime)
-	if err == nil {
-		so.responder.respond(w, r, s.Ask, url.Values{"code": {code}})
+	if err != nil {
+		return err
 	}
-	return err
+	so.responder.respond(w, r, s.Ask, url.Values{"code": {code}})
+	return nil
 }

@@ -53,14 +53,19 @@ func (t *subjects) of(ctx context.Context, did string, local bool, seed, clientI
 		_, err = t.writer.Exec(ctx,
 			`INSERT INTO oidc_subjects (did, person, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 			did, sql.NullString{String: did, Valid: local}, secret)
-		if err == nil {
-			err = read()
+		if err != nil {
+			return "", err
 		}
+		err = read()
 	}
-	if err == nil {
-		secret, err = t.cfg.Secrets.Decrypt("oidc_subjects.secret", did, secret)
+	if err != nil {
+		return "", err
 	}
-	return keyedHash(secret, sector), err
+	secret, err = t.cfg.Secrets.Decrypt("oidc_subjects.secret", did, secret)
+	if err != nil {
+		return "", err
+	}
+	return keyedHash(secret, sector), nil
 }
 
 // forgetErasedVisitors deletes the pairwise secrets and sessions of other operators' subscribers after their erasure.
@@ -68,15 +73,24 @@ func (t *subjects) forgetErasedVisitors(ctx context.Context) error {
 	for after := ""; ; {
 		dids, err := store.Collect(ctx, t.cfg.DB, store.Single[string],
 			`SELECT did FROM oidc_subjects WHERE person IS NULL AND did > $1 ORDER BY did LIMIT 1000`, after)
-		if err != nil || len(dids) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(dids) == 0 {
+			return nil
 		}
 		for _, did := range dids {
 			entry, err := t.cfg.Persons.Entry(did)
-			if err == nil && entry.Status == login.Erased {
-				_, err = t.writer.Exec(ctx, `DELETE FROM oidc_subjects WHERE did = $1`, did)
+			if is(err, reason.UnknownPerson) {
+				continue
 			}
-			if err != nil && !is(err, reason.UnknownPerson) {
+			if err != nil {
+				return fmt.Errorf("forgetting erased visitors: %w", err)
+			}
+			if entry.Status != login.Erased {
+				continue
+			}
+			if _, err := t.writer.Exec(ctx, `DELETE FROM oidc_subjects WHERE did = $1`, did); err != nil {
 				return fmt.Errorf("forgetting erased visitors: %w", err)
 			}
 		}

@@ -22,25 +22,38 @@ func CopyApps(ctx context.Context, db *store.DB, from, to registry.Ledger) error
 	for after := ""; ; {
 		ids, err := store.Collect(ctx, db, store.Single[string],
 			`SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT 1000`, after)
-		if err != nil || len(ids) == 0 {
-			return store.Wrap("listing the apps", err)
+		if err != nil {
+			return fmt.Errorf("listing the apps: %w", err)
 		}
-		for _, after = range ids {
-			app, err := apps.Lookup(from, after)
-			if is(err, reason.UnknownApp) { // It was removed, or never registered.
-				continue
-			}
-			if err == nil {
-				err = apps.Register(ctx, to, *app)
-			}
-			if err == nil && app.Rotations > 0 { // Otherwise a restored row would bring a replaced secret back.
-				err = apps.Rotate(ctx, to, app.ID, app.Rotations)
-			}
-			if err != nil {
-				return fmt.Errorf("registering the app %s: %w", after, err)
+		if len(ids) == 0 {
+			return nil
+		}
+		for _, id := range ids {
+			if err := copyApp(ctx, from, to, id); err != nil {
+				return fmt.Errorf("registering the app %s: %w", id, err)
 			}
 		}
+		after = ids[len(ids)-1]
 	}
+}
+
+// copyApp registers one app on another ledger, with the count of its rotations.
+func copyApp(ctx context.Context, from, to registry.Ledger, id string) error {
+	app, err := apps.Lookup(from, id)
+	if is(err, reason.UnknownApp) { // It was removed, or never registered.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := apps.Register(ctx, to, *app); err != nil {
+		return err
+	}
+	if app.Rotations == 0 {
+		return nil
+	}
+	// Without the count, a restored row would bring a replaced secret back.
+	return apps.Rotate(ctx, to, app.ID, app.Rotations)
 }
 
 // Switch ends all logins in the database of a stopped service, and then runs [person.Switch] so that every sub stays.
@@ -52,13 +65,16 @@ func Switch(ctx context.Context, db *store.DB, vault *secrets.Store, consortium 
 		err := store.Transact(ctx, db, func(tx *store.Tx) error {
 			page, err := store.Collect(ctx, tx, newSession, selectSessions+`did IS NOT NULL ORDER BY did LIMIT 1000`,
 				now().UnixMilli())
+			if err != nil {
+				return err
+			}
 			lq.end(tx, page, false)
 			more = len(page) > 0
 			if !more {
 				EndSessions(tx) // No app knows of the remaining ones as a person's login.
 				site.CheckAgain(tx)
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			return fmt.Errorf("ending the logins: %w", err)
@@ -73,15 +89,19 @@ func Switch(ctx context.Context, db *store.DB, vault *secrets.Store, consortium 
 func renameSubject(tx *store.Tx, vault *secrets.Store, old, did string) error {
 	var secret []byte
 	found, err := tx.Row(`SELECT secret FROM oidc_subjects WHERE did = $1`, []any{old}, &secret)
-	if !found {
+	if err != nil {
 		return err
+	}
+	if !found {
+		return nil
 	}
 	if secret, err = vault.Decrypt("oidc_subjects.secret", old, secret); err != nil {
 		return fmt.Errorf("%s: %w", old, err)
 	}
 	secret, err = vault.Encrypt(tx.Context(), tx, "oidc_subjects.secret", did, secret)
-	if err == nil {
-		tx.Change(`UPDATE oidc_subjects SET did = $2, secret = $3 WHERE did = $1`, old, did, secret)
+	if err != nil {
+		return err
 	}
-	return err
+	tx.Change(`UPDATE oidc_subjects SET did = $2, secret = $3 WHERE did = $1`, old, did, secret)
+	return nil
 }

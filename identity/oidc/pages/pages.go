@@ -274,10 +274,11 @@ func (p *Renderer) Rename(name string) error {
 	}
 	brand.Name = name
 	e, err := newEdition(brand)
-	if err == nil {
-		p.current.Store(e)
+	if err != nil {
+		return err
 	}
-	return err
+	p.current.Store(e)
+	return nil
 }
 
 func newEdition(brand Brand) (*edition, error) {
@@ -316,9 +317,10 @@ type texts map[string]string
 
 func readTexts(language string) (t texts, err error) {
 	data, err := files.ReadFile("texts/" + language + ".json")
-	if err == nil {
-		err = json.Unmarshal(data, &t)
+	if err != nil {
+		return t, err
 	}
+	err = json.Unmarshal(data, &t)
 	return t, err
 }
 
@@ -342,7 +344,7 @@ func (t texts) inline(operator string) (string, error) {
 	}
 	return plainText.ReplaceAllStringFunc(source.String(), func(action string) string {
 		text := operator
-		err := error(nil)
+		var err error
 		if match := plainText.FindStringSubmatch(action); match[2] != "" {
 			text, err = t.format(match[1], operator)
 		} else if match[1] != "" {

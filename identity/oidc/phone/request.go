@@ -74,7 +74,8 @@ func (r *Request) Consent(declined []string) *login.Consent {
 func (r *Request) Approved(c *login.Consent) login.Approval {
 	a := r.Approval
 	if c != nil {
-		a.Claims, a.Consent = c.Claims, c.Commitment()
+		a.Claims = c.Claims
+		a.Consent = c.Commitment()
 	}
 	return a
 }
