@@ -88,10 +88,13 @@ func Remove(ctx context.Context, l registry.Ledger, id string) error {
 // Lookup returns any operator's app from the verified local copy, or reason.UnknownApp.
 func Lookup(l registry.Ledger, id string) (*App, error) {
 	app, removed, err := Find(l, id)
+	if err != nil {
+		return nil, err
+	}
 	if removed {
 		return nil, reason.New(reason.UnknownApp, "%s was removed", id)
 	}
-	return app, err
+	return app, nil
 }
 
 // Find is like Lookup, but also returns an app that was removed.

@@ -65,15 +65,24 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		oldest: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "quorate_service_webhook_oldest_seconds",
 			Help: "The age of the oldest event that waits for the webhook."}, []string{"lane"})}
 	first, err := cfg.Secrets.Encrypt(ctx, cfg.DB, secretColumn, int64(1), newSecret())
-	if err == nil {
-		_, err = cfg.DB.ExecContext(ctx, `INSERT INTO webhook_secrets (generation, secret)
-			SELECT 1, $1 WHERE NOT EXISTS (SELECT 1 FROM webhook_secrets) ON CONFLICT DO NOTHING`, first)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("creating the webhook's secret: %w", err)
 	}
-	return c, errors.Join(cfg.Metrics.Register(c.calls), cfg.Metrics.Register(c.expired),
-		cfg.Metrics.Register(c.oldest))
+	_, err = cfg.DB.ExecContext(ctx, `INSERT INTO webhook_secrets (generation, secret)
+			SELECT 1, $1 WHERE NOT EXISTS (SELECT 1 FROM webhook_secrets) ON CONFLICT DO NOTHING`, first)
+	if err != nil {
+		return nil, fmt.Errorf("creating the webhook's secret: %w", err)
+	}
+	if err := cfg.Metrics.Register(c.calls); err != nil {
+		return nil, err
+	}
+	if err := cfg.Metrics.Register(c.expired); err != nil {
+		return nil, err
+	}
+	if err := cfg.Metrics.Register(c.oldest); err != nil {
+		return nil, err
+	}
+	return c, nil
 }
 
 func newSecret() []byte {
@@ -90,20 +99,26 @@ func (c *Client) Rotate(ctx context.Context, overlap time.Duration) (string, err
 	}
 	secret := newSecret()
 	now := c.cfg.Now()
-	return "whsec_" + base64.StdEncoding.EncodeToString(secret), store.Transact(ctx,
-		c.cfg.DB, func(tx *store.Tx) error {
-			var generation int64
-			if _, err := tx.Row(`SELECT COALESCE(max(generation), 0) + 1 FROM webhook_secrets`, nil,
-				&generation); err != nil {
-				return err
-			}
-			encrypted, err := c.cfg.Secrets.Encrypt(ctx, tx, secretColumn, generation, secret)
-			tx.Change(`UPDATE webhook_secrets SET expires = $1 WHERE expires IS NULL OR expires > $1`,
-				now.Add(overlap).UnixMilli())
-			tx.Change(`DELETE FROM webhook_secrets WHERE expires <= $1`, now.UnixMilli())
-			tx.Change(`INSERT INTO webhook_secrets (generation, secret) VALUES ($1, $2)`, generation, encrypted)
+	err := store.Transact(ctx, c.cfg.DB, func(tx *store.Tx) error {
+		var generation int64
+		if _, err := tx.Row(`SELECT COALESCE(max(generation), 0) + 1 FROM webhook_secrets`, nil,
+			&generation); err != nil {
 			return err
-		})
+		}
+		encrypted, err := c.cfg.Secrets.Encrypt(ctx, tx, secretColumn, generation, secret)
+		if err != nil {
+			return err
+		}
+		tx.Change(`UPDATE webhook_secrets SET expires = $1 WHERE expires IS NULL OR expires > $1`,
+			now.Add(overlap).UnixMilli())
+		tx.Change(`DELETE FROM webhook_secrets WHERE expires <= $1`, now.UnixMilli())
+		tx.Change(`INSERT INTO webhook_secrets (generation, secret) VALUES ($1, $2)`, generation, encrypted)
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	return "whsec_" + base64.StdEncoding.EncodeToString(secret), nil
 }
 
 // sign returns the headers of a request, with one signature for each current secret.
@@ -115,6 +130,9 @@ func (c *Client) sign(ctx context.Context, id string, body []byte) (http.Header,
 	now := c.cfg.Now()
 	rows, err := store.Collect(ctx, c.reads, func(r *row) []any { return []any{&r.generation, &r.secret} },
 		`SELECT generation, secret FROM webhook_secrets WHERE expires IS NULL OR expires > $1`, now.UnixMilli())
+	if err != nil {
+		return nil, err
+	}
 	timestamp := strconv.FormatInt(now.Unix(), 10)
 	var signatures []string
 	for _, r := range rows {
@@ -127,7 +145,7 @@ func (c *Client) sign(ctx context.Context, id string, body []byte) (http.Header,
 		signatures = append(signatures, "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
 	}
 	return http.Header{"Content-Type": {"application/json"}, "Webhook-Id": {id}, "Webhook-Timestamp": {timestamp},
-		"Webhook-Signature": {strings.Join(signatures, " ")}}, err
+		"Webhook-Signature": {strings.Join(signatures, " ")}}, nil
 }
 
 // An endpoint is a URL of the operator, with the name under which the metric counts its requests.
@@ -181,14 +199,15 @@ func (e endpoint) post(ctx context.Context, id string, body []byte, accept func(
 // call posts in, decodes the answer into out and checks it. Every failure is reason.CalloutFailed.
 func (e endpoint) call(ctx context.Context, in, out any, check func() error) error {
 	body, err := json.Marshal(in)
-	if err == nil {
-		err = e.post(ctx, "msg_"+rand.Text(), body, func(answer []byte) error {
-			if json.Unmarshal(answer, out) != nil {
-				return fmt.Errorf("the response is not the expected JSON of at most %d bytes", maxAnswer)
-			}
-			return check()
-		})
+	if err != nil {
+		return reason.New(reason.CalloutFailed, "%s_url: %v", e.name, err)
 	}
+	err = e.post(ctx, "msg_"+rand.Text(), body, func(answer []byte) error {
+		if json.Unmarshal(answer, out) != nil {
+			return fmt.Errorf("the response is not the expected JSON of at most %d bytes", maxAnswer)
+		}
+		return check()
+	})
 	if err != nil {
 		return reason.New(reason.CalloutFailed, "%s_url: %v", e.name, err)
 	}

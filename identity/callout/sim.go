@@ -61,7 +61,10 @@ func (c *Client) SIM(url string) (*SIM, error) {
 		return nil, nil
 	}
 	e, err := c.endpoint("sim", url)
-	return &SIM{e}, err
+	if err != nil {
+		return nil, err
+	}
+	return &SIM{e}, nil
 }
 
 // Sign has a message signed with one of these keys, and waits until ctx ends. If the result is Signed, Sign has
@@ -115,7 +118,10 @@ func (c *Client) Tokens(url string) (*Tokens, error) {
 		return nil, nil
 	}
 	e, err := c.endpoint("token", url)
-	return &Tokens{e}, err
+	if err != nil {
+		return nil, err
+	}
+	return &Tokens{e}, nil
 }
 
 // Owner returns the phone number of a token. It fails with reason.BadOperatorToken or reason.CalloutFailed.
@@ -129,8 +135,11 @@ func (t *Tokens) Owner(ctx context.Context, r TokenRequest) (string, error) {
 		}
 		return nil
 	})
-	if err == nil && a.Result == Invalid {
-		err = reason.New(reason.BadOperatorToken, "")
+	if err != nil {
+		return "", err
 	}
-	return a.Phone, err
+	if a.Result == Invalid {
+		return "", reason.New(reason.BadOperatorToken, "")
+	}
+	return a.Phone, nil
 }

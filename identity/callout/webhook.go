@@ -87,6 +87,9 @@ func (c *Client) Webhook(url string) (*Webhook, error) {
 		return nil, nil
 	}
 	e, err := c.endpoint("webhook", url)
+	if err != nil {
+		return nil, err
+	}
 	w := &Webhook{
 		endpoint: e,
 		writer:   store.NewWriter(c.cfg.DB),
@@ -95,7 +98,7 @@ func (c *Client) Webhook(url string) (*Webhook, error) {
 	for lane := range w.queued {
 		c.expired.WithLabelValues(string(lane))
 	}
-	return w, err
+	return w, nil
 }
 
 // Quotas returns the use of each lane.
@@ -131,11 +134,17 @@ func (w *Webhook) Prepare(
 	}
 	id = "msg_" + rand.Text()
 	now := w.cfg.Now()
-	e.Timestamp, e.Data.Expires = now.UTC().Truncate(time.Second), e.Data.Expires.UTC().Truncate(time.Second)
+	e.Timestamp = now.UTC().Truncate(time.Second)
+	e.Data.Expires = e.Data.Expires.UTC().Truncate(time.Second)
 	body, err := json.Marshal(e)
-	if err == nil {
-		body, err = w.cfg.Secrets.Encrypt(ctx, w.reads, bodyColumn, id, body)
+	if err != nil {
+		return "", nil, err
 	}
+	body, err = w.cfg.Secrets.Encrypt(ctx, w.reads, bodyColumn, id, body)
+	if err != nil {
+		return "", nil, err
+	}
+
 	held := 0
 	due := now
 	person := "did"
@@ -157,7 +166,7 @@ func (w *Webhook) Prepare(
 				CAST($8 AS BIGINT) FROM persons WHERE `+owner,
 			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.Expires.UnixMilli(), name,
 			sender)
-	}, err
+	}, nil
 }
 
 // Settle releases a held event if the change that it reports has happened, and otherwise deletes it.
@@ -230,11 +239,17 @@ func (w *Webhook) Deliver(ctx context.Context, lane Lane, confirm Confirm) error
 		due, err := store.Collect(ctx, w.reads, (*Delivery).columns,
 			selectDeliveries+`lane = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
 			string(lane), now.UnixMilli(), concurrency)
-		if err == nil && (now.Sub(counted) > time.Second || len(due) == 0 && !counted.IsZero()) {
-			counted, err = now, w.count(ctx, lane, now)
-		}
-		if err != nil || len(due) == 0 {
+		if err != nil {
 			return err
+		}
+		if now.Sub(counted) > time.Second || len(due) == 0 && !counted.IsZero() {
+			if err := w.count(ctx, lane, now); err != nil {
+				return err
+			}
+			counted = now
+		}
+		if len(due) == 0 {
+			return nil
 		}
 		errs := make([]error, len(due))
 		var attempts sync.WaitGroup
@@ -253,11 +268,12 @@ func (w *Webhook) count(ctx context.Context, lane Lane, now time.Time) error {
 	err := w.reads.QueryRowContext(ctx,
 		`SELECT count(*), COALESCE(min(created_at), $2) FROM webhook_events WHERE lane = $1`,
 		string(lane), now.UnixMilli()).Scan(&events, &oldest)
-	if err == nil {
-		w.queued[lane].Store(events)
-		w.oldest.WithLabelValues(string(lane)).Set(now.Sub(time.UnixMilli(oldest)).Seconds())
+	if err != nil {
+		return err
 	}
-	return err
+	w.queued[lane].Store(events)
+	w.oldest.WithLabelValues(string(lane)).Set(now.Sub(time.UnixMilli(oldest)).Seconds())
+	return nil
 }
 
 // attempt delivers an event, unless another instance has taken it. It records the outcome.
@@ -265,12 +281,17 @@ func (w *Webhook) attempt(ctx context.Context, lane Lane, d Delivery, confirm Co
 	taken, err := w.writer.Exec(ctx,
 		`UPDATE webhook_events SET attempts = attempts + 1, next_at = $3 WHERE id = $1 AND attempts = $2`,
 		d.ID, d.Attempts, w.cfg.Now().Add(lease).UnixMilli())
-	if !taken || err != nil {
+	if err != nil {
 		return err
+	}
+	if !taken {
+		return nil
 	}
 	if !w.cfg.Now().Before(d.expiresAt) {
 		w.expired.WithLabelValues(string(lane)).Inc()
-	} else if failure := w.send(ctx, d, confirm); failure != nil {
+		return w.Settle(ctx, d.ID, false)
+	}
+	if failure := w.send(ctx, d, confirm); failure != nil {
 		pause := min(2*time.Second<<min(d.Attempts, 10), longestPause)
 		_, err := w.writer.Exec(ctx, `UPDATE webhook_events SET next_at = $2, last_error = $3 WHERE id = $1`,
 			d.ID, w.cfg.Now().Add(pause).UnixMilli(), fmt.Sprintf("%.200s", failure))
@@ -291,8 +312,12 @@ func (w *Webhook) send(ctx context.Context, d Delivery, confirm Confirm) error {
 		if err := json.Unmarshal(body, &e); err != nil {
 			return err
 		}
-		if happened, err := confirm(ctx, e); !happened || err != nil {
+		happened, err := confirm(ctx, e)
+		if err != nil {
 			return err
+		}
+		if !happened {
+			return nil
 		}
 	}
 	return w.post(ctx, d.ID, body, func([]byte) error { return nil })

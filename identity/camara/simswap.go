@@ -52,21 +52,23 @@ func (s *server) retrieveDate(ctx context.Context, a *Access, body []byte) (any,
 
 // latestChange returns when a line last got a SIM. Either the token or the number identifies the line, but not both.
 func (s *server) latestChange(ctx context.Context, a *Access, number *string, operation string) (time.Time, error) {
+	if err := checkPhone(number); err != nil {
+		return time.Time{}, err
+	}
 	line := a.Line
-	err := checkPhone(number)
 	switch {
-	case err != nil:
 	case line != nil && number != nil:
-		err = &errorInfo{http.StatusUnprocessableEntity, "UNNECESSARY_IDENTIFIER",
+		return time.Time{}, &errorInfo{http.StatusUnprocessableEntity, "UNNECESSARY_IDENTIFIER",
 			"The access token identifies the line. Leave phoneNumber out."}
 	case line == nil && number == nil:
-		err = &errorInfo{http.StatusUnprocessableEntity, "MISSING_IDENTIFIER",
+		return time.Time{}, &errorInfo{http.StatusUnprocessableEntity, "MISSING_IDENTIFIER",
 			"The access token identifies no line. Add phoneNumber."}
 	case line == nil:
+		var err error
 		line, err = s.Backend.Line(ctx, *number)
-	}
-	if err != nil {
-		return time.Time{}, err
+		if err != nil {
+			return time.Time{}, err
+		}
 	}
 	if line.SIMChangedAt.IsZero() {
 		return time.Time{}, &errorInfo{http.StatusUnprocessableEntity, "SERVICE_NOT_APPLICABLE",

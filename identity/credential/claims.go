@@ -71,7 +71,8 @@ func conceal(claims map[string]any) (disclosures string, digests []string, err e
 		if err != nil {
 			return "", nil, err
 		}
-		disclosures, digests = disclosures+d+separator, append(digests, digest(d))
+		disclosures += d + separator
+		digests = append(digests, digest(d))
 	}
 	for len(digests) == 0 || len(digests)%digestGroup != 0 {
 		digests = append(digests, digest(newSalt()))

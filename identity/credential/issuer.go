@@ -117,11 +117,13 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 	}
 	today := i.cfg.Now().UTC().Truncate(oneDay)
 	claims, err := selectClaims(&p.Record, names, today)
-	if err == nil && claims["phone_number"] != nil {
-		_, err = i.numbers.CheckOwn(ctx, did, p.Phone)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if claims["phone_number"] != nil {
+		if _, err := i.numbers.CheckOwn(ctx, did, p.Phone); err != nil {
+			return nil, err
+		}
 	}
 	key, err := i.publishedKey(ctx, today)
 	if err != nil {
@@ -129,18 +131,21 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 	}
 	batch := &Batch{Claims: slices.Sorted(maps.Keys(claims)), Expires: today.AddDate(0, 0, i.cfg.ValidityDays)}
 	indexes, err := i.reserve(ctx, did, len(keys), batch.Expires)
-	if err == nil {
-		_, err = i.cfg.DB.ExecContext(ctx,
-			`UPDATE credential_keys SET needed_until = $2 WHERE generation = $1 AND needed_until < $2`,
-			key.generation, batch.Expires.UnixMilli())
-	}
-	if err == nil {
-		err = i.cfg.Trail.Write(ctx, audittrail.Event{Action: "person.release", Target: "person:" + did,
-			Detail: "via=credential claims=" + strings.Join(batch.Claims, ",")})
-	}
 	if err != nil {
 		return nil, fmt.Errorf("recording the credentials: %w", err)
 	}
+	_, err = i.cfg.DB.ExecContext(ctx,
+		`UPDATE credential_keys SET needed_until = $2 WHERE generation = $1 AND needed_until < $2`,
+		key.generation, batch.Expires.UnixMilli())
+	if err != nil {
+		return nil, fmt.Errorf("recording the credentials: %w", err)
+	}
+	err = i.cfg.Trail.Write(ctx, audittrail.Event{Action: "person.release", Target: "person:" + did,
+		Detail: "via=credential claims=" + strings.Join(batch.Claims, ",")})
+	if err != nil {
+		return nil, fmt.Errorf("recording the credentials: %w", err)
+	}
+
 	for n, holder := range keys {
 		body := payload{
 			Issuer:    i.cfg.URL,

@@ -1,7 +1,6 @@
 package credential
 
 import (
-	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -57,13 +56,17 @@ func activeKey(keys []signingKey, now time.Time) signingKey {
 // publishedKey returns the active key once it is on the ledger. It generates a key if there is none.
 func (i *Issuer) publishedKey(ctx context.Context, now time.Time) (signingKey, error) {
 	keys, err := i.readKeys(ctx)
-	if err == nil && len(keys) == 0 {
-		if err = addKey(ctx, i.cfg.DB, i.cfg.Secrets, 1, now); err == nil {
-			keys, err = i.readKeys(ctx)
-		}
-	}
 	if err != nil {
 		return signingKey{}, err
+	}
+	if len(keys) == 0 {
+		if err := addKey(ctx, i.cfg.DB, i.cfg.Secrets, 1, now); err != nil {
+			return signingKey{}, err
+		}
+		keys, err = i.readKeys(ctx)
+		if err != nil {
+			return signingKey{}, err
+		}
 	}
 	key := activeKey(keys, now)
 	if a, err := i.readAnchor(); err == nil && a.key(i.cfg.Ledger.Operator(), i.jwk(key).KeyID) != nil {
@@ -78,8 +81,11 @@ func (i *Issuer) publishedKey(ctx context.Context, now time.Time) (signingKey, e
 // rotate adds the next key when it is due, and deletes the earlier keys whose credentials have expired.
 func (i *Issuer) rotate(ctx context.Context, now time.Time) error {
 	keys, err := i.readKeys(ctx)
-	if len(keys) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(keys) == 0 {
+		return nil
 	}
 	if newest := keys[len(keys)-1]; now.Sub(newest.activeFrom) >= keyLifetime-keyNotice {
 		if err := addKey(ctx, i.cfg.DB, i.cfg.Secrets, newest.generation+1, now.Add(keyNotice)); err != nil {
@@ -117,15 +123,23 @@ func (i *Issuer) ReplaceKey(ctx context.Context) error {
 		next += keys[len(keys)-1].generation
 	} else {
 		published, err := i.readAnchor()
-		if err != nil || published.Version == 0 {
+		if err != nil {
 			return err
+		}
+		if published.Version == 0 {
+			return nil
 		}
 	}
 	if err := addKey(ctx, i.cfg.DB, i.cfg.Secrets, next, i.cfg.Now()); err != nil {
 		return err
 	}
 	_, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_keys WHERE generation < $1`, next)
-	return cmp.Or(err, i.publish(ctx))
+	// Publishing removes a thief's keys from the ledger, so it happens even if the old keys could not be deleted.
+	publishErr := i.publish(ctx)
+	if err != nil {
+		return err
+	}
+	return publishErr
 }
 
 // AfterRestore disconnects all wallets and replaces the keys, which ends every credential. A restored database does not

@@ -21,13 +21,13 @@ func fetchRanges(ctx context.Context, nodes *client.Client, operator string) (ma
 	ranges := map[string]login.Evidence{}
 	for item, err := range nodes.Contracts().QueryAll(ctx, numbers.Contract, "ranges",
 		map[string]any{"holder": operator}) {
-		var v *client.Value
-		prefix, _ := item.(string)
-		if err == nil {
-			v, err = nodes.Contracts().Get(ctx, numbers.Contract, numbers.RangePrefix+prefix)
-		}
 		if err != nil {
 			// ledger.ErrNotFound has another meaning in Fetch.
+			return nil, fmt.Errorf("reading the issuer's number ranges: %v", err)
+		}
+		prefix, _ := item.(string)
+		v, err := nodes.Contracts().Get(ctx, numbers.Contract, numbers.RangePrefix+prefix)
+		if err != nil {
 			return nil, fmt.Errorf("reading the issuer's number ranges: %v", err)
 		}
 		ranges[prefix] = login.Evidence{Receipt: string(v.Receipt), Status: string(v.StatusProof)}
@@ -50,9 +50,10 @@ func (v *Verifier) verifyNumber(issuer string, claims map[string]any, now time.T
 		}
 		written, _, err := verify.Value(v.Trust, []byte(proof.Receipt), []byte(proof.Status), numbers.Contract,
 			numbers.RangePrefix+prefix, now, cmp.Or(v.MaxAge, DefaultMaxAge))
-		if err == nil {
-			err = cbor.Unmarshal(written.Value, &holder)
+		if err != nil {
+			return "", err
 		}
+		err = cbor.Unmarshal(written.Value, &holder)
 		return holder, err
 	})
 	claims["phone_number_verified"] = err == nil &&

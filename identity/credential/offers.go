@@ -4,7 +4,6 @@ package credential
 // whose code the wallet exchanges for an access token and a refresh token. Each exchange replaces both.
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -64,10 +63,13 @@ func (i *Issuer) Offer(ctx context.Context, did, loginKey string) (*Offer, error
 		"credential_configuration_ids": []string{configurationID},
 		"grants":                       object{grantOffer: object{"pre-authorized_code": code}},
 	})
+	if err != nil {
+		return nil, err
+	}
 	return &Offer{
 		URL:     "openid-credential-offer://?credential_offer=" + url.QueryEscape(string(offer)),
 		Expires: expires,
-	}, err
+	}, nil
 }
 
 // EndOffer ends a person's unused offer, if it was made with the login key that has this id.
@@ -106,11 +108,17 @@ func (i *Issuer) exchange(ctx context.Context, grantType, secret string) (access
 		digest(refresh), grantRefresh, now.Add(walletLifetime).UnixMilli(), digest(access),
 		now.Add(offerLifetime).UnixMilli(),
 		digest(secret), grantType, now.UnixMilli(), digest(family)))
-	if err == nil && !changed {
-		_, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_wallets WHERE family = $1`, digest(family))
-		err = cmp.Or[error](err, reason.New(reason.BadGrant, "ask for a new credential offer"))
+	if err != nil {
+		return "", "", err
 	}
-	return access, refresh, err
+	if !changed {
+		_, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_wallets WHERE family = $1`, digest(family))
+		if err != nil {
+			return "", "", err
+		}
+		return "", "", reason.New(reason.BadGrant, "ask for a new credential offer")
+	}
+	return access, refresh, nil
 }
 
 // bearer returns the person whose wallet has an access token.
@@ -135,11 +143,14 @@ func (i *Issuer) countIssued(ctx context.Context, did string, n int) error {
 		ON CONFLICT (did, day) DO UPDATE SET issued = credential_counts.issued + excluded.issued
 		WHERE credential_counts.issued + excluded.issued <= $4`,
 		did, i.cfg.Now().Truncate(oneDay).UnixMilli(), n, walletDaily))
-	if err == nil && !counted {
-		err = reason.New(reason.BadCredentialRequest,
+	if err != nil {
+		return err
+	}
+	if !counted {
+		return reason.New(reason.BadCredentialRequest,
 			"a person's wallets get %d credentials a day; retry after 00:00 UTC", walletDaily)
 	}
-	return err
+	return nil
 }
 
 // Holdings returns how many wallets are connected to a person, and how many valid credentials the person has.

@@ -153,11 +153,14 @@ func (i *Issuer) handler(e endpoint) http.HandlerFunc {
 // serveKeys returns the JWT VC Issuer Metadata of SD-JWT VC, in which a verifier finds the key with a credential's kid.
 func (i *Issuer) serveKeys(r *http.Request) (object, error) {
 	keys, err := i.readKeys(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	public := []jose.JSONWebKey{}
 	for _, k := range keys {
 		public = append(public, new(i.jwk(k)).Public())
 	}
-	return object{"issuer": i.cfg.URL, "jwks": jose.JSONWebKeySet{Keys: public}}, err
+	return object{"issuer": i.cfg.URL, "jwks": jose.JSONWebKeySet{Keys: public}}, nil
 }
 
 func (i *Issuer) serveToken(r *http.Request) (object, error) {
@@ -167,25 +170,30 @@ func (i *Issuer) serveToken(r *http.Request) (object, error) {
 		return nil, refuse("unsupported_grant_type", "the grant type must be %s or %s", grantOffer, grantRefresh)
 	}
 	access, refresh, err := i.exchange(r.Context(), grantType, r.PostFormValue(parameter))
+	if err != nil {
+		return nil, blame(err, "invalid_grant", reason.BadGrant)
+	}
 	return object{
-			"access_token":  access,
-			"token_type":    "Bearer",
-			"expires_in":    int(offerLifetime.Seconds()),
-			"refresh_token": refresh,
-		},
-		blame(err, "invalid_grant", reason.BadGrant)
+		"access_token":  access,
+		"token_type":    "Bearer",
+		"expires_in":    int(offerLifetime.Seconds()),
+		"refresh_token": refresh,
+	}, nil
 }
 
 // nonces returns the nonces of this period and the previous one. Anyone can ask for one, so none is stored. A nonce
 // only shows that a proof is recent.
 func (i *Issuer) nonces(ctx context.Context) (valid [2]string, err error) {
 	key, err := i.cfg.Secrets.Key(ctx, "credential-nonce")
+	if err != nil {
+		return valid, err
+	}
 	for age := range valid {
 		mac := hmac.New(sha256.New, key)
 		mac.Write(strconv.AppendInt(nil, i.cfg.Now().UnixNano()/int64(offerLifetime)-int64(age), 10))
 		valid[age] = encode(mac.Sum(nil))
 	}
-	return valid, err
+	return valid, nil
 }
 
 func (i *Issuer) serveNonce(r *http.Request) (object, error) {

@@ -2,7 +2,6 @@ package credential
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,10 +43,12 @@ func (i *Issuer) Run(ctx context.Context) {
 	var maintained time.Time
 	daemon.Every(ctx, i.cfg.Logger, "publish the status list", pollInterval, func(ctx context.Context) (err error) {
 		if now := i.cfg.Now(); wallclock.Age(maintained, now) >= purgeInterval {
-			if err = i.maintain(ctx, now); err == nil {
+			err = i.maintain(ctx, now)
+			if err == nil {
 				maintained = now
 			}
 		}
+		// Revocations must be published even if the maintenance has failed.
 		return errors.Join(err, i.publish(ctx))
 	})
 }
@@ -87,11 +88,14 @@ func (i *Issuer) publish(ctx context.Context) error {
 	for ctx.Err() == nil {
 		// The version is read before the database. If another instance publishes a newer list in between, the contract
 		// refuses this one.
+		// The list is refreshed even without the ledger, because signToken still serves it.
 		old, ledgerErr := i.readAnchor()
 		s, err := i.refresh(ctx)
 		switch {
-		case err != nil || s == nil:
+		case err != nil:
 			return err
+		case s == nil:
+			return nil
 		case ledgerErr != nil:
 			return ledgerErr
 		case old.sameAs(s.anchor):
@@ -126,8 +130,11 @@ func (a anchor) sameAs(b anchor) bool {
 // refresh brings the current snapshot up to date with the database. It returns nil if the issuer has no key.
 func (i *Issuer) refresh(ctx context.Context) (*snapshot, error) {
 	keys, err := i.readKeys(ctx)
-	if len(keys) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(keys) == 0 {
+		return nil, nil
 	}
 	var points []byte
 	for _, k := range keys {
@@ -170,8 +177,8 @@ func (i *Issuer) readList(ctx context.Context) (list statusList, revoked tally, 
 	list = make(statusList, last/8+1)
 	for _, index := range indexes {
 		list[index/8] |= 1 << (index % 8)
-		revoked.count = revoked.count + 1
-		revoked.sum = revoked.sum + index
+		revoked.count++
+		revoked.sum += index
 	}
 	return list, revoked, nil
 }
@@ -186,8 +193,11 @@ func (i *Issuer) statusURL(k signingKey) string {
 func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	token, err := i.tokens.Do(r.Context(), r.URL.Query().Get("key"))
 	if err != nil {
-		refusal, _ := errors.AsType[*reason.Error](err)
-		problem.Write(w, cmp.Or(refusal, reason.New(reason.ServiceFailed, "the status list is unavailable")))
+		refusal, ok := errors.AsType[*reason.Error](err)
+		if !ok {
+			refusal = reason.New(reason.ServiceFailed, "the status list is unavailable")
+		}
+		problem.Write(w, refusal)
 		return
 	}
 	w.Header().Set("Content-Type", "application/"+statusListJWT)

@@ -92,9 +92,10 @@ func (l statusList) compress() string {
 // openStatusList decompresses a list and checks that it has the given digest.
 func openStatusList(compressed string, digest []byte) (list statusList, err error) {
 	r, err := zlib.NewReader(base64.NewDecoder(base64.RawURLEncoding, bytes.NewBufferString(compressed)))
-	if err == nil {
-		list, err = io.ReadAll(io.LimitReader(r, MaxListSize/8+1))
+	if err != nil {
+		return nil, reason.New(reason.BadStatusList, "%v", err)
 	}
+	list, err = io.ReadAll(io.LimitReader(r, MaxListSize/8+1))
 	if err != nil {
 		return nil, reason.New(reason.BadStatusList, "%v", err)
 	}
@@ -143,7 +144,8 @@ func Fetch(ctx context.Context, nodes *client.Client, policy outbound.Policy, op
 		if proof.Evidence, a, err = fetchAnchor(ctx, nodes, operator); err != nil {
 			return nil, err
 		}
-		if _, err = openStatusList(proof.StatusList, a.Digest); err == nil {
+		_, err = openStatusList(proof.StatusList, a.Digest)
+		if err == nil {
 			if proof.Ranges, err = fetchRanges(ctx, nodes, operator); err != nil {
 				return nil, err
 			}

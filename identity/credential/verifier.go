@@ -123,8 +123,11 @@ func (v *Verifier) issuer(kid string, now time.Time) (*provenIssuer, error) {
 	}
 	issuer := &provenIssuer{name: name, asOf: status.AsOf.UTC()}
 	a, err := decodeAnchor(written.Value)
+	if err != nil {
+		return nil, reason.New(reason.UnknownIssuer, "the proof of %s lacks the key %.120q", name, kid)
+	}
 	issuer.key = a.key(name, kid)
-	if err != nil || issuer.key == nil {
+	if issuer.key == nil {
 		return nil, reason.New(reason.UnknownIssuer, "the proof of %s lacks the key %.120q", name, kid)
 	}
 	issuer.list, err = openStatusList(proof.StatusList, a.Digest)
@@ -148,12 +151,13 @@ func (s *sdJWT) verify(
 	}
 	var binding keyBinding
 	signed, err := parseJWT(s.keyBinding, keyBindingJWT, &binding)
-	if err == nil {
-		_, err = signed.Verify(s.Confirmation.Key)
+	if err != nil {
+		return nil, "", reason.New(reason.BadKeyBinding, "the presentation has no valid signature of the holder")
+	}
+	if _, err := signed.Verify(s.Confirmation.Key); err != nil {
+		return nil, "", reason.New(reason.BadKeyBinding, "the presentation has no valid signature of the holder")
 	}
 	switch {
-	case err != nil:
-		return nil, "", reason.New(reason.BadKeyBinding, "the presentation has no valid signature of the holder")
 	case binding.Hash != digest(s.bound):
 		return nil, "", reason.New(reason.BadKeyBinding, "the holder signed other disclosures")
 	case binding.Audience != audience:

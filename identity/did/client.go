@@ -34,19 +34,17 @@ type Client struct {
 // the most informative error. The code reason.DIDNotFound is reported by the nodes and is unverified, because the log
 // has no proofs of absence.
 func (c *Client) Resolve(ctx context.Context, u URL) (*Result, error) {
-	nodes, order := c.Nodes, failover.New(len(c.Nodes), 0)
+	nodes := c.Nodes
+	order := failover.New(len(c.Nodes), 0)
 	var newest *Result
 	failure := client.ErrNoNode
 	for a := range failover.Ask(ctx, order, 0, func(ctx context.Context, node int) ([]byte, error) {
 		return c.fetch(ctx, nodes[node], u)
 	}) {
-		var result *Result
-		if a.Err == nil {
-			result, a.Err = Verify(c.Trust, u, a.Value, c.Now(), cmp.Or(c.MaxAge, DefaultMaxAge))
-		}
-		if a.Err != nil {
-			if rank(a.Err) >= rank(failure) {
-				failure = fmt.Errorf("%s: %w", client.RedactURL(nodes[a.Node]), a.Err)
+		result, err := c.verifyAnswer(u, a)
+		if err != nil {
+			if rank(err) >= rank(failure) {
+				failure = fmt.Errorf("%s: %w", client.RedactURL(nodes[a.Node]), err)
 			}
 			continue
 		}
@@ -61,6 +59,14 @@ func (c *Client) Resolve(ctx context.Context, u URL) (*Result, error) {
 		return nil, failure
 	}
 	return newest, nil
+}
+
+// verifyAnswer returns the verified result of one node.
+func (c *Client) verifyAnswer(u URL, a failover.Answer[[]byte]) (*Result, error) {
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	return Verify(c.Trust, u, a.Value, c.Now(), cmp.Or(c.MaxAge, DefaultMaxAge))
 }
 
 // rank orders failures. "Not found" is an answer, and a reason code says more than a network error.

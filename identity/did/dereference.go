@@ -45,7 +45,10 @@ func (d *Document) selectServices(u URL) (*Document, error) {
 	id := d.ID + "#" + strings.TrimPrefix(strings.TrimPrefix(u.Service, d.ID), "#")
 	for _, s := range d.Service {
 		endpoint, err := url.Parse(s.Endpoint)
-		if err == nil && (u.Service == "" || s.ID == id) && (u.ServiceType == "" || s.Type == u.ServiceType) {
+		if err != nil {
+			continue
+		}
+		if (u.Service == "" || s.ID == id) && (u.ServiceType == "" || s.Type == u.ServiceType) {
 			s.Endpoint = extend(endpoint, ref).String()
 			selected.Service = append(selected.Service, s)
 		}

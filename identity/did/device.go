@@ -2,7 +2,6 @@ package did
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
@@ -69,7 +68,10 @@ func addDeviceKey(doc *Document, key *profile.PublicKey) error {
 		jwk = map[string]string{"kty": "EC", "crv": "SM2", "x": encode(key.Raw[1:33]), "y": encode(key.Raw[33:])}
 	default:
 		encoded, err := jose.JSONWebKey{Key: key.Public()}.MarshalJSON()
-		if err := cmp.Or(err, json.Unmarshal(encoded, &jwk)); err != nil {
+		if err != nil {
+			return fmt.Errorf("encoding the device's key: %w", err)
+		}
+		if err := json.Unmarshal(encoded, &jwk); err != nil {
 			return fmt.Errorf("encoding the device's key: %w", err)
 		}
 	}

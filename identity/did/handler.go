@@ -97,10 +97,11 @@ func (h *handler) answer(ctx context.Context, method string, req request) (*answ
 		return nil, err
 	}
 	a, err := render(result, u, req.mediaType)
-	if err == nil {
-		h.cache.put(head.Size, req, a)
+	if err != nil {
+		return nil, err
 	}
-	return a, err
+	h.cache.put(head.Size, req, a)
+	return a, nil
 }
 
 // parseRequest returns the DID URL of a request. The path holds either a plain DID, which has percent-encoding of its

@@ -20,19 +20,26 @@ type history struct {
 // first, the requested and the next version, and each certificate over the key of that time with its last change. Their
 // number does not grow with the history.
 func (x *index) deviceVersion(id ledger.Hash, includes func(*entry) bool) ([]uint64, error) {
-	h, err := x.history(id)
-	if err != nil || h == nil {
+	h, exists, err := x.history(id)
+	if err != nil {
 		return nil, err
 	}
+	if !exists {
+		return nil, nil
+	}
 	n := sort.Search(len(h.all), func(i int) bool {
-		var e *entry
-		if err == nil {
-			e, err = x.entry(h.all[i])
+		if err != nil { // A search cannot be stopped, so it runs to its end without reading.
+			return true
 		}
+		var e *entry
+		e, err = x.entry(h.all[i])
 		return err != nil || !includes(e)
 	})
-	if err != nil || n == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if n == 0 {
+		return nil, nil
 	}
 	version := h.all[n-1]
 	found := append([]uint64{h.all[0]}, h.all[n-1:min(n+1, len(h.all))]...)
@@ -46,25 +53,29 @@ func (x *index) deviceVersion(id ledger.Hash, includes func(*entry) bool) ([]uin
 	return slices.Compact(found), nil
 }
 
-// history returns the history of a device, or nil if there is no such device.
-func (x *index) history(id ledger.Hash) (*history, error) {
+// history returns the history of a device, and reports whether the device exists.
+func (x *index) history(id ledger.Hash) (*history, bool, error) {
 	var rec record.Device
-	if found, err := x.get.Into(record.KindDevice, id[:], &rec); err != nil || !found {
-		return nil, err
+	found, err := x.get.Into(record.KindDevice, id[:], &rec)
+	if err != nil {
+		return nil, false, err
+	}
+	if !found {
+		return nil, false, nil
 	}
 	publication, err := record.ReadPublication(x.get, rec.LogIndex)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	h := new(history)
 	for keyID := &publication.Key; keyID != nil; {
 		if keyID, err = x.addKey(h, *keyID); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
 	slices.Sort(h.all)
 	h.all = slices.Compact(h.all)
-	return h, nil
+	return h, true, nil
 }
 
 // addKey adds the entries of one key to a history. It returns the id of the key that this one replaced, or nil.
@@ -81,9 +92,11 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 	}
 	var certificates [][]uint64
 	for _, c := range key.Certificates {
-		if e, err := x.entry(c.LogIndex); err != nil {
+		e, err := x.entry(c.LogIndex)
+		if err != nil {
 			return nil, err
-		} else if e.Op.Effects.FirstStatus() == ledger.Revoked {
+		}
+		if e.Op.Effects.FirstStatus() == ledger.Revoked {
 			continue
 		}
 		entries, err := x.changes(key.Owner, c)

@@ -65,10 +65,12 @@ func addEndpoints(doc *Document, stored []byte) error {
 // genesis, or the vote that approved a proposal.
 func (r *resolution) registration(name string) (ledger.OrgID, *entry, error) {
 	entries, err := r.entries("registration", func(x *index) ([]uint64, error) {
-		org, err := x.organisation(name)
+		org, exists, err := x.organisation(name)
 		switch {
-		case err != nil || org == nil:
+		case err != nil:
 			return nil, err
+		case !exists:
+			return nil, nil
 		case org.Decision == 0:
 			return []uint64{org.LogIndex}, nil
 		}
@@ -100,8 +102,11 @@ func (r *resolution) registration(name string) (ledger.OrgID, *entry, error) {
 // the bulk revocation of the organisation.
 func (r *resolution) sanction(name string, id ledger.OrgID) (Status, *entry, error) {
 	entries, err := r.entries("sanction", func(x *index) ([]uint64, error) { return x.sanction(name, id) })
-	if err != nil || len(entries) == 0 {
+	if err != nil {
 		return "", nil, err
+	}
+	if len(entries) == 0 {
+		return "", nil, nil
 	}
 	if len(entries) == 1 && revokesOrganisation(entries[0], id) {
 		return Suspended, entries[0], nil
@@ -156,36 +161,39 @@ func argsOf(body []byte) any {
 	return args
 }
 
-// organisation returns the record of the organisation with this name, or nil.
-func (x *index) organisation(name string) (*record.Org, error) {
+// organisation returns the record of the organisation with this name, and reports whether there is one.
+func (x *index) organisation(name string) (*record.Org, bool, error) {
 	for rec, err := range x.ledger.Records(x.ctx, record.KindOrg, nil, nil) {
-		var org record.Org
-		if err == nil {
-			err = ledger.Decode(rec.Value, &org)
-		}
 		if err != nil {
-			return nil, fmt.Errorf("reading organisations: %w", err)
+			return nil, false, fmt.Errorf("reading organisations: %w", err)
+		}
+		var org record.Org
+		if err := ledger.Decode(rec.Value, &org); err != nil {
+			return nil, false, fmt.Errorf("reading organisations: %w", err)
 		}
 		if org.Name == name {
-			return &org, nil
+			return &org, true, nil
 		}
 	}
-	return nil, nil
+	return nil, false, nil
 }
 
 // sanction finds the proposal and the vote that suspended or ended an organisation, or the bulk revocation that
 // suspended it, whichever came last. It finds nothing for an active one.
 func (x *index) sanction(name string, id ledger.OrgID) (found []uint64, err error) {
-	org, err := x.organisation(name)
-	if err != nil || org == nil || org.State == ledger.OrgActive {
+	org, exists, err := x.organisation(name)
+	if err != nil {
 		return nil, err
 	}
+	if !exists || org.State == ledger.OrgActive {
+		return nil, nil
+	}
 	for rec, err := range x.ledger.Records(x.ctx, record.KindProposal, nil, nil) {
-		var p record.Proposal
-		if err == nil {
-			err = ledger.Decode(rec.Value, &p)
-		}
 		if err != nil {
+			return nil, fmt.Errorf("reading proposals: %w", err)
+		}
+		var p record.Proposal
+		if err := ledger.Decode(rec.Value, &p); err != nil {
 			return nil, fmt.Errorf("reading proposals: %w", err)
 		}
 		if p.State == ledger.ProposalInForce && stateSetBy(&p.Propose, id) == org.State {

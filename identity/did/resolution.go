@@ -110,7 +110,8 @@ func (r *resolution) run() (*Result, error) {
 		m.Updated = last.time
 	}
 	if next != nil {
-		m.NextUpdate, m.NextVersionID = next.time, strconv.FormatUint(next.index, 10)
+		m.NextUpdate = next.time
+		m.NextVersionID = strconv.FormatUint(next.index, 10)
 	}
 	m.Deactivated = s.status == Revoked || s.status == Retired
 	if m.Deactivated {

@@ -30,7 +30,8 @@ func resolve(ctx context.Context, l Ledger, head ledger.Head, u URL) (result *Re
 	for range 3 {
 		x := &index{ctx: ctx, ledger: l, get: record.GetterOf(ctx, l)}
 		r := &resolution{URL: u, evidence: x, asOf: head.Time.UTC().Truncate(time.Second)}
-		if result, err = r.run(); err == nil {
+		result, err = r.run()
+		if err == nil {
 			result.Metadata.Proof = proofsOf(x.used)
 			return result, nil
 		}
@@ -89,6 +90,7 @@ func (x *index) entries(role string, search func(*index) ([]uint64, error)) ([]*
 	return entries, nil
 }
 
+// lastChange returns the entry that last changed the status of e, or nil if none has.
 func (x *index) lastChange(e *entry) (*entry, error) {
 	status, err := x.ledger.Status(x.ctx, e.index)
 	if err != nil {
@@ -100,8 +102,11 @@ func (x *index) lastChange(e *entry) (*entry, error) {
 		return nil, err
 	}
 	extra, err := ledger.ParseStatusExtra(proof.Extra)
-	if err != nil || extra.Cause == nil {
+	if err != nil {
 		return nil, err
+	}
+	if extra.Cause == nil {
+		return nil, nil
 	}
 	return parseEntry(extra.Cause.Index, extra.Cause.Entry)
 }

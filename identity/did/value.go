@@ -43,8 +43,11 @@ const maxWritesBack = 1000
 func (x *index) writes(contract, key string, includes func(*entry) bool) ([]uint64, error) {
 	var rec record.Value
 	found, err := x.get.Into(record.KindValue, record.ContractKey(contract, []byte(key)), &rec)
-	if err != nil || !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	var next []uint64
 	at := rec.LogIndex

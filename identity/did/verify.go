@@ -99,6 +99,7 @@ func (c *checker) entries(role string, _ func(*index) ([]uint64, error)) (entrie
 	return entries, nil
 }
 
+// lastChange returns the entry that last changed the status of e, or nil if none has.
 func (c *checker) lastChange(e *entry) (*entry, error) {
 	if e.proof.StatusProof == "" {
 		return nil, unproved("entry %d has no status proof", e.index)
@@ -107,8 +108,11 @@ func (c *checker) lastChange(e *entry) (*entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Fresh(c.now, c.maxAge); err != nil || s.Cause == nil {
+	if err := s.Fresh(c.now, c.maxAge); err != nil {
 		return nil, err
+	}
+	if s.Cause == nil {
+		return nil, nil
 	}
 	if e.Op != nil {
 		if err := s.CheckCause(&e.Op.Effects); err != nil {

@@ -51,9 +51,10 @@ func File(ctx context.Context, caller *client.Caller, o Opening, t Terms) error 
 		"recipient":  t.Recipient.String(),
 		"expires":    t.Expires.Unix(),
 	})
-	if err == nil {
-		_, err = caller.Call(ctx, call)
+	if err != nil {
+		return err
 	}
+	_, err = caller.Call(ctx, call)
 	return err
 }
 
@@ -153,10 +154,10 @@ func Fetch(
 	}
 	result := new(Result)
 	plain, err := age.Decrypt(bytes.NewReader(answer.Encrypted), key)
-	if err == nil {
-		err = json.NewDecoder(plain).Decode(result)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("decrypting the result: %w", err)
+	}
+	if err := json.NewDecoder(plain).Decode(result); err != nil {
 		return nil, fmt.Errorf("decrypting the result: %w", err)
 	}
 	if err := awaitRecord(ctx, c, o.ID, result.Operator, answer); err != nil {
@@ -198,10 +199,14 @@ func post(ctx context.Context, policy outbound.Policy, url string, o Opening) (a
 // this shows who wrote the result. It tries for a few seconds, because the node may be behind.
 func awaitRecord(ctx context.Context, c *client.Client, id, operator string, a Answer) error {
 	for delay := 50 * time.Millisecond; ; delay *= 2 {
-		switch r, err := Get(ctx, c, id); {
-		case err != nil || r.recorded(operator, a):
+		r, err := Get(ctx, c, id)
+		if err != nil {
 			return err
-		case delay > 2*time.Second:
+		}
+		if r.recorded(operator, a) {
+			return nil
+		}
+		if delay > 2*time.Second {
 			return reason.New(reason.DisclosureMismatch, "the home operator has not recorded this result")
 		}
 		if !daemon.Sleep(ctx, delay) {

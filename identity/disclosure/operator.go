@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -28,11 +27,14 @@ func Lookup(ctx context.Context, l registry.Ledger, id string) (*Request, error)
 		return nil, reason.New(reason.UnknownDisclosure, "")
 	}
 	value, err := l.Get(Contract, requestPrefix+id)
-	if err == nil && value == nil && l.Refresh(ctx) == nil { // It may have been filed a moment ago.
-		value, err = l.Get(Contract, requestPrefix+id)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if value == nil && l.Refresh(ctx) == nil { // It may have been filed a moment ago.
+		value, err = l.Get(Contract, requestPrefix+id)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if value == nil {
 		return nil, reason.New(reason.UnknownDisclosure, "")
@@ -69,10 +71,13 @@ func Disclose(ctx context.Context, l registry.Ledger, r *Request, result Result)
 	}
 	var encrypted bytes.Buffer
 	w, err := age.Encrypt(&encrypted, recipient)
-	if err == nil {
-		err = errors.Join(json.NewEncoder(w).Encode(result), w.Close())
-	}
 	if err != nil {
+		return Answer{}, fmt.Errorf("encrypting the result: %w", err)
+	}
+	if err := json.NewEncoder(w).Encode(result); err != nil {
+		return Answer{}, fmt.Errorf("encrypting the result: %w", err)
+	}
+	if err := w.Close(); err != nil {
 		return Answer{}, fmt.Errorf("encrypting the result: %w", err)
 	}
 	if err := call(ctx, l, "disclose", map[string]any{"id": r.ID, "digest": digest(encrypted.Bytes())}); err != nil {

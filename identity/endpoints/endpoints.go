@@ -73,10 +73,10 @@ func Update(ctx context.Context, caller *client.Caller, r Record, remove ...stri
 	}
 	arguments["remove"] = remove
 	call, err := client.NewCall(Name, "update", "", arguments)
-	if err == nil {
-		_, err = caller.Call(ctx, call)
-	}
 	if err != nil {
+		return fmt.Errorf("updating endpoints: %w", err)
+	}
+	if _, err := caller.Call(ctx, call); err != nil {
 		return fmt.Errorf("updating endpoints: %w", err)
 	}
 	return nil

@@ -73,11 +73,14 @@ func (s *Service) Blocklist(ctx context.Context, after string) ([]Block, error) 
 	rows, err := store.Collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.phone, &r.reason, &r.expires} },
 		`SELECT phone, reason, expires FROM match_blocklist WHERE phone > $1 AND expires > $2 ORDER BY phone LIMIT $3`,
 		after, s.cfg.Now().UnixMilli(), MaxChanges)
+	if err != nil {
+		return nil, store.Wrap("reading the blocklist", err)
+	}
 	blocks := make([]Block, len(rows))
 	for i, r := range rows {
 		blocks[i] = Block{r.phone, r.reason, time.UnixMilli(r.expires).UTC()}
 	}
-	return blocks, store.Wrap("reading the blocklist", err)
+	return blocks, nil
 }
 
 const phoneForm = "a phone number is + and 7 to 15 digits, without spaces or brackets (E.164)"

@@ -55,14 +55,21 @@ func (s *Service) maintain(ctx context.Context) error {
 	if isCode(err, reason.NotMatching) {
 		return nil
 	}
-	if err != nil || m.requested == m.completed && s.cfg.Now().Sub(time.UnixMilli(m.builtAt)) < buildInterval {
+	if err != nil {
 		return err
+	}
+	if m.requested == m.completed && s.cfg.Now().Sub(time.UnixMilli(m.builtAt)) < buildInterval {
+		return nil
 	}
 	if err := s.reportUsage(ctx); err != nil && ctx.Err() == nil { // An outage of the ledger must not hold up the list.
 		s.cfg.Logger.Warn("cannot report the query counts to the ledger; the next build retries", "error", err)
 	}
-	if stored, err := s.build(ctx); err != nil || !stored {
+	stored, err := s.build(ctx)
+	if err != nil {
 		return err
+	}
+	if !stored {
+		return nil
 	}
 	if err := s.announce(ctx); err != nil {
 		return fmt.Errorf("announcing the operator on the ledger: %w", err)
@@ -99,9 +106,11 @@ func (s *Service) currentKey(ctx context.Context, rotate bool) (key epochKey, er
 		}
 		return s.currentKey(ctx, false)
 	}
-	if seed, err = s.cfg.Secrets.Decrypt("match_keys.seed", key.epoch, seed); err == nil {
-		key.Server, err = newEvaluator(seed)
+	seed, err = s.cfg.Secrets.Decrypt("match_keys.seed", key.epoch, seed)
+	if err != nil {
+		return key, err
 	}
+	key.Server, err = newEvaluator(seed)
 	return key, err
 }
 
@@ -119,9 +128,10 @@ func (s *Service) listHead(ctx context.Context) (h listHead, err error) {
 	if errors.Is(err, sql.ErrNoRows) {
 		return h, nil
 	}
-	if err == nil {
-		h.seed, err = s.cfg.Secrets.Decrypt("match_keys.seed", h.epoch, h.seed)
+	if err != nil {
+		return h, err
 	}
+	h.seed, err = s.cfg.Secrets.Decrypt("match_keys.seed", h.epoch, h.seed)
 	return h, err
 }
 
@@ -154,19 +164,28 @@ func (s *Service) build(ctx context.Context) (stored bool, err error) {
 			`INSERT INTO match_lists (version, epoch, digest, size, entries)
 			VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`,
 			old.version+1, key.epoch, digest, list.Len(), []byte(list)))
-		if err != nil || added == 0 {
+		if err != nil {
 			return false, err
+		}
+		if added == 0 {
+			return false, nil
 		}
 	}
 	head, err := s.listHead(ctx)
-	if err != nil || head.digest != digest {
+	if err != nil {
 		return false, err
+	}
+	if head.digest != digest {
+		return false, nil
 	}
 	if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM match_lists WHERE version < $1`, head.version); err != nil {
 		return false, err
 	}
 	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM match_keys WHERE epoch < $1`, head.epoch)
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 // A row is a blocked number or a subscriber, with its cached entries.
@@ -190,8 +209,11 @@ func (s *Service) appendEntries(ctx context.Context, list tagList, from source, 
 	fields := func(r *row) []any { return []any{&r.phone, &r.did, &r.reason, &r.expires, &r.epoch, &r.entries} }
 	for after := ""; ; {
 		rows, err := store.Collect(ctx, s.cfg.DB, fields, from.page, after, pageSize)
-		if err != nil || len(rows) == 0 {
+		if err != nil {
 			return list, err
+		}
+		if len(rows) == 0 {
+			return list, nil
 		}
 		if err := s.tagRows(ctx, rows, from, key); err != nil {
 			return nil, err
@@ -240,8 +262,11 @@ func blockedNumbers() source {
 			ORDER BY phone LIMIT $2`,
 		tag: func(_ context.Context, key oprf.Server, r *row) (tagList, error) {
 			output, err := key.FullEvaluate(numberInput(r.phone))
+			if err != nil {
+				return nil, err
+			}
 			value := uint64(max(0, slices.Index(Reasons(), r.reason)))<<reasonShift | uint64(r.expires/1000)
-			return tagList{}.add(blockedEntry, output, value), err
+			return tagList{}.add(blockedEntry, output, value), nil
 		},
 		save:  `UPDATE match_blocklist SET epoch = $1, entries = $2 WHERE phone = $3 AND reason = $4 AND expires = $5`,
 		saved: func(r *row) []any { return []any{r.epoch, r.entries, r.phone, r.reason, r.expires} },
@@ -270,12 +295,18 @@ func (s *Service) tagSubscriber(ctx context.Context, key oprf.Server, r *row) (t
 		return nil, err
 	}
 	number, err := key.FullEvaluate(numberInput(p.Phone))
+	if err != nil {
+		return nil, err
+	}
 	name, _ := p.Claims["name"].(string)
 	idNumber, _ := p.Claims["id_number"].(string)
 	input := identityInput(p.Phone, name, idNumber)
-	if err != nil || input == nil {
-		return tagList{}.add(subscriberEntry, number, 0), err
+	if input == nil {
+		return tagList{}.add(subscriberEntry, number, 0), nil
 	}
 	identity, err := key.FullEvaluate(input)
-	return tagList{}.add(subscriberEntry, number, 1).add(identityEntry, identity, 0), err
+	if err != nil {
+		return nil, err
+	}
+	return tagList{}.add(subscriberEntry, number, 1).add(identityEntry, identity, 0), nil
 }

@@ -1,7 +1,6 @@
 package match
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -115,27 +114,28 @@ func (s *Service) Check(ctx context.Context, r Request) (*Report, error) {
 }
 
 // checkOwners marks what the sources that may not assert a number have said about it.
-func (s *Service) checkOwners(ctx context.Context, r *Result) (failure error) {
-	unverified := func(source string) bool {
-		err := s.numbers.CheckUnshown(ctx, source, r.Phone)
-		if !numbers.Refused(err) {
-			failure = cmp.Or(failure, err)
-		}
-		return err != nil
-	}
+func (s *Service) checkOwners(ctx context.Context, r *Result) error {
 	for i, w := range r.Warnings {
-		r.Warnings[i].Unverified = unverified(w.Source)
+		err := s.numbers.CheckUnshown(ctx, w.Source, r.Phone)
+		if err != nil && !numbers.Refused(err) {
+			return err
+		}
+		r.Warnings[i].Unverified = err != nil
 	}
 	claims := r.SubscriberOf
 	r.SubscriberOf = nil
 	for _, source := range claims {
-		if unverified(source) {
-			r.ClaimedBy = append(r.ClaimedBy, source)
-		} else {
+		err := s.numbers.CheckUnshown(ctx, source, r.Phone)
+		switch {
+		case err == nil:
 			r.SubscriberOf = append(r.SubscriberOf, source)
+		case numbers.Refused(err):
+			r.ClaimedBy = append(r.ClaimedBy, source)
+		default:
+			return err
 		}
 	}
-	return failure
+	return nil
 }
 
 // inputsOf returns the OPRF input of each query's number, followed by that of its identity if it has one.

@@ -46,17 +46,25 @@ type visit struct {
 func (s *Service) route(serve func(http.ResponseWriter, *visit) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.admit(r)
-		if err == nil {
-			w.Header().Set("Content-Type", "application/octet-stream")
-			err = serve(w, v)
+		if err != nil {
+			s.writeError(w, r, err)
+			return
 		}
-		if refusal, ok := errors.AsType[*reason.Error](err); ok {
-			problem.Write(w, refusal)
-		} else if err != nil {
-			s.cfg.Logger.Error("cannot answer another operator", "route", r.Pattern, "error", err)
-			problem.Write(w, reason.New(reason.ServiceFailed, "%s", r.Pattern))
+		w.Header().Set("Content-Type", "application/octet-stream")
+		if err := serve(w, v); err != nil {
+			s.writeError(w, r, err)
 		}
 	})
+}
+
+// writeError sends a refusal to the other operator. The cause of any other failure goes only to the log.
+func (s *Service) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	if refusal, ok := errors.AsType[*reason.Error](err); ok {
+		problem.Write(w, refusal)
+		return
+	}
+	s.cfg.Logger.Error("cannot answer another operator", "route", r.Pattern, "error", err)
+	problem.Write(w, reason.New(reason.ServiceFailed, "%s", r.Pattern))
 }
 
 func (s *Service) admit(r *http.Request) (_ *visit, err error) {
@@ -70,10 +78,13 @@ func (s *Service) admit(r *http.Request) (_ *visit, err error) {
 	if v.operator, err = s.authenticate(r); err != nil {
 		return nil, err
 	}
-	if v.quota, err = s.quota(r.Context(), v.operator); err == nil && v.quota == 0 {
-		err = s.overQuota(v.operator, 0)
+	if v.quota, err = s.quota(r.Context(), v.operator); err != nil {
+		return nil, err
 	}
-	return v, err
+	if v.quota == 0 {
+		return nil, s.overQuota(v.operator, 0)
+	}
+	return v, nil
 }
 
 // authenticate returns the active operator that the client certificate names, if the contract has its key for that
@@ -93,14 +104,21 @@ func (s *Service) authenticate(r *http.Request) (string, error) {
 	}
 	hasKey := func(m *member) bool { return m != nil && ed25519.PublicKey(m.Key).Equal(cert.PublicKey) }
 	m, err := s.member(name)
-	if err == nil && !hasKey(m) {
-		s.refreshLedger(r.Context())
-		m, err = s.member(name)
+	if err != nil {
+		return "", err
 	}
-	if err == nil && !hasKey(m) {
-		err = reason.New(reason.NotMatching, "the ledger does not list the client's key for %s", name)
+	if hasKey(m) {
+		return name, nil
 	}
-	return name, err
+	s.refreshLedger(r.Context())
+	m, err = s.member(name)
+	if err != nil {
+		return "", err
+	}
+	if !hasKey(m) {
+		return "", reason.New(reason.NotMatching, "the ledger does not list the client's key for %s", name)
+	}
+	return name, nil
 }
 
 func (s *Service) serveList(w http.ResponseWriter, v *visit) error {
@@ -144,8 +162,11 @@ func (s *Service) serveEvaluation(w http.ResponseWriter, v *visit) error {
 		return reason.New(reason.MatchKeyRotated, "")
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, v.Body, maxElements*elementSize))
+	if err != nil {
+		return reason.New(reason.BadMatchRequest, "the body must have 1 to %d ristretto255 elements", maxElements)
+	}
 	blinded, ok := decodeElements(body)
-	if err != nil || !ok {
+	if !ok {
 		return reason.New(reason.BadMatchRequest, "the body must have 1 to %d ristretto255 elements", maxElements)
 	}
 	key, err := newEvaluator(v.head.seed)
@@ -160,8 +181,9 @@ func (s *Service) serveEvaluation(w http.ResponseWriter, v *visit) error {
 		return err
 	}
 	answer, err := encodeElements(evaluation.Elements)
-	if err == nil {
-		_, _ = w.Write(answer) // The client may be gone.
+	if err != nil {
+		return err
 	}
-	return err
+	_, _ = w.Write(answer) // The client may be gone.
+	return nil
 }

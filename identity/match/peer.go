@@ -49,10 +49,11 @@ func (s *Service) peer(name string, record *member, key ed25519.PrivateKey) (*pe
 		old.http.CloseIdleConnections()
 	}
 	p, err := s.newPeer(record, s.cfg.Ledger.Operator(), key)
-	if err == nil {
-		s.peers.byName[name] = p
+	if err != nil {
+		return nil, err
 	}
-	return p, err
+	s.peers.byName[name] = p
+	return p, nil
 }
 
 func (s *Service) closePeers() {
@@ -95,8 +96,11 @@ func (p *peer) send(ctx context.Context, method, path, header, value string, bod
 			"the answer has more than %d entries; to accept it, raise match.max_entries",
 			tooLarge.Limit/entrySize)
 	}
-	if err != nil || resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNotModified {
-		return resp, err
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNotModified {
+		return resp, nil
 	}
 	defer resp.Body.Close()
 	if resp.Header.Get("Content-Type") == problem.ContentType {

@@ -49,19 +49,22 @@ func (s *Service) today() string { return s.cfg.Now().UTC().Format(time.DateOnly
 
 // charge counts n elements against an operator's quota, or returns reason.MatchQuota and counts none. It is one
 // conditional statement, so that instances which share the database cannot exceed the quota together.
-func (s *Service) charge(ctx context.Context, operator string, quota, n int64) (err error) {
-	var charged int64
-	if n <= quota {
-		charged, err = store.Affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_usage (day, operator, answered)
-			VALUES ($1, $2, $3)
-			ON CONFLICT (day, operator) DO UPDATE SET answered = match_usage.answered + $3
-			WHERE match_usage.answered + $3 <= $4`,
-			s.today(), operator, n, quota))
-	}
-	if err == nil && charged == 0 {
+func (s *Service) charge(ctx context.Context, operator string, quota, n int64) error {
+	if n > quota {
 		return s.overQuota(operator, quota)
 	}
-	return err
+	charged, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_usage (day, operator, answered)
+		VALUES ($1, $2, $3)
+		ON CONFLICT (day, operator) DO UPDATE SET answered = match_usage.answered + $3
+		WHERE match_usage.answered + $3 <= $4`,
+		s.today(), operator, n, quota))
+	if err != nil {
+		return err
+	}
+	if !charged {
+		return s.overQuota(operator, quota)
+	}
+	return nil
 }
 
 func (s *Service) overQuota(operator string, quota int64) error {
@@ -90,13 +93,15 @@ type Usage struct {
 func (s *Service) Quotas(ctx context.Context) []daemon.Quota {
 	quotas, err := store.Collect(ctx, s.cfg.DB, func(q *daemon.Quota) []any { return []any{&q.Kind, &q.Name, &q.Used} },
 		`SELECT 'match_daily', operator, answered FROM match_usage WHERE day = $1`, s.today())
-	for i := 0; i < len(quotas) && err == nil; i++ {
-		var limit int64
-		limit, err = s.quota(ctx, quotas[i].Name)
-		quotas[i].Limit = uint64(limit)
-	}
 	if err != nil {
 		return nil
+	}
+	for i := range quotas {
+		limit, err := s.quota(ctx, quotas[i].Name)
+		if err != nil {
+			return nil
+		}
+		quotas[i].Limit = uint64(limit)
 	}
 	return quotas
 }

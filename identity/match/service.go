@@ -119,9 +119,10 @@ func (s *Service) Join(ctx context.Context) error {
 // storeNewClientKey runs a statement whose argument is a new, encrypted seed.
 func (s *Service) storeNewClientKey(ctx context.Context, statement string) error {
 	seed, err := s.cfg.Secrets.Encrypt(ctx, s.cfg.DB, "match_membership.client_key", 1, newSeed())
-	if err == nil {
-		_, err = s.cfg.DB.ExecContext(ctx, statement, seed)
+	if err != nil {
+		return err
 	}
+	_, err = s.cfg.DB.ExecContext(ctx, statement, seed)
 	return err
 }
 
@@ -131,8 +132,17 @@ func (s *Service) ReplaceKeys(ctx context.Context) error {
 	if err := s.storeNewClientKey(ctx, `UPDATE match_membership SET client_key = $1`); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.Rotate(ctx), s.announce(ctx)); !isCode(err, reason.NotMatching) {
-		return err
+	rotateErr := s.Rotate(ctx)
+	if isCode(rotateErr, reason.NotMatching) {
+		return nil
+	}
+	// The old client key may be stolen, so the ledger must get the new one even if the rotation has failed.
+	announceErr := s.announce(ctx)
+	if rotateErr != nil {
+		return rotateErr
+	}
+	if !isCode(announceErr, reason.NotMatching) {
+		return announceErr
 	}
 	return nil
 }
@@ -235,11 +245,12 @@ func (s *Service) membership(ctx context.Context) (m membership, err error) {
 	err = s.cfg.DB.QueryRowContext(ctx, `SELECT client_key, requested, completed, built_at FROM match_membership`).
 		Scan(&m.encrypted, &m.requested, &m.completed, &m.builtAt)
 	if errors.Is(err, sql.ErrNoRows) {
-		err = s.notJoined()
+		return m, s.notJoined()
 	}
-	if err == nil {
-		m.seed, err = s.cfg.Secrets.Decrypt("match_membership.client_key", 1, m.encrypted)
+	if err != nil {
+		return m, err
 	}
+	m.seed, err = s.cfg.Secrets.Decrypt("match_membership.client_key", 1, m.encrypted)
 	return m, err
 }
 
@@ -261,8 +272,11 @@ func (m *member) equal(other *member) bool {
 // member returns an operator's record from the local copy of the ledger, or nil.
 func (s *Service) member(name string) (*member, error) {
 	value, err := s.cfg.Ledger.Get(Contract, "member/"+name)
-	if err != nil || len(value) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(value) == 0 {
+		return nil, nil
 	}
 	var m *member
 	if err := cbor.Unmarshal(value, &m); err != nil {
@@ -278,8 +292,12 @@ func (s *Service) announce(ctx context.Context) error {
 		return err
 	}
 	own := &member{URL: s.cfg.URL, Root: s.cfg.Root().Raw, Key: m.clientKey().Public().(ed25519.PublicKey)}
-	if old, err := s.member(s.cfg.Ledger.Operator()); err != nil || own.equal(old) {
+	old, err := s.member(s.cfg.Ledger.Operator())
+	if err != nil {
 		return err
+	}
+	if own.equal(old) {
+		return nil
 	}
 	return s.call(ctx, "join", map[string]any{"url": own.URL, "root": own.Root, "key": own.Key})
 }

@@ -137,8 +137,14 @@ func FindHolder(number string, lookup func(prefix string) (string, error)) (hold
 	if len(number) > 16 || strings.Trim(strings.TrimPrefix(number, "+"), "0123456789") != "" {
 		return "", nil
 	}
-	for n := 2; n <= min(len(number)-2, 1+ledger.MaxRangeDigits) && holder == "" && err == nil; n++ {
+	for n := 2; n <= min(len(number)-2, 1+ledger.MaxRangeDigits); n++ {
 		holder, err = lookup(number[:n])
+		if err != nil {
+			return "", err
+		}
+		if holder != "" {
+			return holder, nil
+		}
 	}
-	return holder, err
+	return "", nil
 }

@@ -5,7 +5,6 @@ package numbers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -45,6 +44,9 @@ func (s *Service) Notices(ctx context.Context, after Cursor) (page Page, err err
 		WHERE n.recipient = $1 AND (n.received, n.phone) > ($2, $3) AND n.expires > $4
 		ORDER BY n.received, n.phone LIMIT $5`,
 		s.self, after.Received, after.Number, now.Unix(), pageSize)
+	if err != nil {
+		return page, store.Wrap("listing the porting notices", err)
+	}
 	for _, t := range list {
 		page.Notices = append(page.Notices, t.notice())
 		page.Next.Number = t.Number
@@ -53,7 +55,7 @@ func (s *Service) Notices(ctx context.Context, after Cursor) (page Page, err err
 	if !page.More {
 		page.Next = Cursor{Received: now.Add(-time.Minute).UnixMilli()} // A transaction may commit late.
 	}
-	return page, store.Wrap("listing the porting notices", err)
+	return page, nil
 }
 
 // A Copier copies the notices of one recipient. It is not safe for concurrent use.
@@ -85,11 +87,13 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 	more := true
 	for n := 0; more && n < maxPages; n++ {
 		page, err := c.Fetch(ctx, c.next)
-		if err == nil && len(page.Notices) > 0 {
-			err = s.keep(ctx, c, page.Notices[:min(len(page.Notices), pageSize)])
-		}
 		if err != nil {
 			return err
+		}
+		if len(page.Notices) > 0 {
+			if err := s.keep(ctx, c, page.Notices[:min(len(page.Notices), pageSize)]); err != nil {
+				return err
+			}
 		}
 		c.next = page.Next
 		more = page.More
@@ -99,8 +103,11 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 	}
 	_, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM number_notices WHERE recipient = $1 AND listed < $2`,
 		c.Recipient, c.began.UnixMilli())
-	c.swept = err == nil
-	return store.Wrap("storing the porting notices", err)
+	if err != nil {
+		return fmt.Errorf("storing the porting notices: %w", err)
+	}
+	c.swept = true
+	return nil
 }
 
 // keep stores the valid notices of a page. An invalid one keeps its stored predecessor from being withdrawn, because
@@ -109,9 +116,12 @@ func (s *Service) keep(ctx context.Context, c *Copier, notices []Notice) error {
 	now := s.cfg.Now()
 	valid := make([]bool, len(notices))
 	for i, n := range notices {
-		holder, err1 := FindHolder(n.Number, s.holderOf)
-		key, err2 := get[[]byte](s.cfg.Ledger, keyPrefix+holder)
-		if err := errors.Join(err1, err2); err != nil {
+		holder, err := FindHolder(n.Number, s.holderOf)
+		if err != nil {
+			return err
+		}
+		key, err := get[[]byte](s.cfg.Ledger, keyPrefix+holder)
+		if err != nil {
 			return err
 		}
 		// A holder could otherwise fill this table, or contradict a statement, with notices to itself.

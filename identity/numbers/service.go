@@ -56,9 +56,13 @@ func Refused(err error) bool {
 // get decodes a value of the contract. An absent value is zero.
 func get[T any](l registry.Ledger, key string) (v T, err error) {
 	value, err := l.Get(Contract, key)
-	if err == nil && value != nil {
-		err = cbor.Unmarshal(value, &v)
+	if err != nil {
+		return v, err
 	}
+	if value == nil {
+		return v, nil
+	}
+	err = cbor.Unmarshal(value, &v)
 	return v, err
 }
 
@@ -103,7 +107,10 @@ func (s *Service) RecordRanges(
 		return nil
 	}
 	refusals, err := s.cfg.Ledger.Call(ctx, calls...)
-	return errors.Join(append(refusals, err)...)
+	if err != nil {
+		return err
+	}
+	return errors.Join(refusals...)
 }
 
 // home returns the operator that serves a person, or "" if the person is unknown or erased.
@@ -113,12 +120,18 @@ func (s *Service) home(did string) (string, error) {
 		return "", nil
 	}
 	value, err := s.cfg.Ledger.Get(login.PersonsContract, login.PersonPrefix+id)
-	if err != nil || value == nil {
+	if err != nil {
 		return "", err
 	}
+	if value == nil {
+		return "", nil
+	}
 	entry, err := login.ParsePersonEntry(value)
-	if err != nil || entry.Status == login.Erased {
+	if err != nil {
 		return "", err
+	}
+	if entry.Status == login.Erased {
+		return "", nil
 	}
 	return entry.Operator, nil
 }
@@ -146,20 +159,27 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 	}
 	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT `+columns+` FROM ported_numbers n WHERE phone = $1`,
 		number), st.row.fields()...)
+	if err != nil {
+		return st, err
+	}
 	// The holder's own record never expires. Another holder's statement counts until it expires or the range moves.
 	if found && (st.Holder == s.self || st.row.Holder == st.Holder && s.cfg.Now().Unix() < st.row.Expires) {
 		st.with = st.row.Recipient
 		if st.row.DID != "" {
 			st.with, err = s.home(st.row.DID)
+			if err != nil {
+				return st, err
+			}
 		}
 	}
 	st.Ported = st.with != "" && st.with != st.Holder
 	if st.Ported {
 		st.PortedWith = st.row.DID
 	}
-	if err == nil && st.Holder != "" {
-		st.HolderKey, err = get[[]byte](s.cfg.Ledger, keyPrefix+st.Holder)
+	if st.Holder == "" {
+		return st, nil
 	}
+	st.HolderKey, err = get[[]byte](s.cfg.Ledger, keyPrefix+st.Holder)
 	return st, err
 }
 
@@ -179,6 +199,9 @@ func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error
 	}
 	rows, err := store.Collect(ctx, s.reads, func(r *row) []any { return []any{&r.did, &r.Person, &r.Recipient} },
 		query, args...)
+	if err != nil {
+		return err
+	}
 	for _, r := range rows {
 		if r.did != "" {
 			f.Subscriber = r.did
@@ -187,7 +210,7 @@ func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error
 		}
 		f.Noticed = append(f.Noticed, r.Notice)
 	}
-	return err
+	return nil
 }
 
 // shown returns the stored statement, or nil.
@@ -218,8 +241,11 @@ func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement,
 		return nil, err
 	}
 	err = s.decide(Assertion{Operator: s.self, DID: did, Number: number, Statement: st.shown()}, st.Facts)
-	if err != nil || st.Holder == s.self {
+	if err != nil {
 		return nil, err
+	}
+	if st.Holder == s.self {
+		return nil, nil
 	}
 	return st.shown(), nil
 }
@@ -227,17 +253,20 @@ func (s *Service) CheckOwn(ctx context.Context, did, number string) (*Statement,
 // Check decides another operator's assertion, and remembers a statement that it accepts.
 func (s *Service) Check(ctx context.Context, a Assertion) error {
 	st, err := s.read(ctx, a.Number)
-	if err == nil {
-		err = s.dropEnded(a, &st.Facts)
-	}
 	if err != nil {
+		return err
+	}
+	if err := s.dropEnded(a, &st.Facts); err != nil {
 		return err
 	}
 	if st.Holder == s.self && st.row.DID != a.DID {
 		a.Statement = nil // The holder has taken the number back, so its own statement is void.
 	}
-	if err := s.decide(a, st.Facts); err != nil || st.Holder == a.Operator || st.Holder == s.self {
+	if err := s.decide(a, st.Facts); err != nil {
 		return err
+	}
+	if st.Holder == a.Operator || st.Holder == s.self {
+		return nil
 	}
 	if bytes.Equal(st.row.Signature, a.Statement.Signature) ||
 		st.Ported && st.row.Recipient == a.Operator && st.row.Expires > a.Statement.Expires {
@@ -255,7 +284,8 @@ func (s *Service) CheckUnshown(ctx context.Context, operator, number string) err
 	}
 	a := Assertion{Operator: operator, Number: number}
 	if st.with == operator {
-		a.DID, a.Statement = st.row.DID, st.shown()
+		a.DID = st.row.DID
+		a.Statement = st.shown()
 	}
 	// An operator asks about a number when a customer claims it, so its own record may be the false one.
 	st.Subscriber = ""

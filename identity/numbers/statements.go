@@ -58,9 +58,12 @@ func (s *Service) Issue(
 	}
 	var key ed25519.PrivateKey
 	for _, r := range requests {
-		st, err1 := s.read(ctx, r.Number)
-		home, err2 := s.home(r.DID)
-		if err := errors.Join(err1, err2); err != nil {
+		st, err := s.read(ctx, r.Number)
+		if err != nil {
+			return nil, err
+		}
+		home, err := s.home(r.DID)
+		if err != nil {
 			return nil, err
 		}
 		if st.Holder != s.self || home != to || !st.left(r.DID, to) {
@@ -81,18 +84,22 @@ func (s *Service) Issue(
 			`UPDATE ported_numbers SET did = $2, holder = $3, recipient = $4,
 			expires = $5, signature = $6, salt = $7 WHERE phone = $1 AND did IN ('', $2)`,
 			t.Number, t.DID, t.Holder, to, t.Expires, t.Signature, t.Salt))
-		if err == nil && !stored && st.Subscriber == r.DID {
-			stored = true
-			err = s.store(ctx, &t)
-		}
 		if err != nil {
 			return nil, err
 		}
 		if !stored {
-			continue
+			if st.Subscriber != r.DID {
+				continue
+			}
+			if err := s.store(ctx, &t); err != nil {
+				return nil, err
+			}
 		}
 		former, err := s.FormerOwners(ctx, t.DID, t.Number)
-		if err := errors.Join(err, s.storeOwners(ctx, t.Number, false, Owner{t.DID, t.Salt, t.Expires})); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := s.storeOwners(ctx, t.Number, false, Owner{t.DID, t.Salt, t.Expires}); err != nil {
 			return nil, err
 		}
 		issued = append(issued, Grant{t, former})
@@ -103,10 +110,16 @@ func (s *Service) Issue(
 // CheckArrival returns reason.NumberNotHeld if a person who is about to be ported here has a number of this operator's
 // own ranges that never left with them. Otherwise another operator could have a false number verified by its holder.
 func (s *Service) CheckArrival(ctx context.Context, r Request) error {
-	st, err1 := s.read(ctx, r.Number)
-	home, err2 := s.home(r.DID)
-	if err := errors.Join(err1, err2); err != nil || st.Holder != s.self || home != "" && st.left(r.DID, home) {
+	st, err := s.read(ctx, r.Number)
+	if err != nil {
 		return err
+	}
+	home, err := s.home(r.DID)
+	if err != nil {
+		return err
+	}
+	if st.Holder != s.self || home != "" && st.left(r.DID, home) {
+		return nil
 	}
 	return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and was not ported away with this person",
 		s.self)
@@ -114,9 +127,12 @@ func (s *Service) CheckArrival(ctx context.Context, r Request) error {
 
 // publishedKey returns the key for statements, once the ledger has it.
 func (s *Service) publishedKey(ctx context.Context) (ed25519.PrivateKey, error) {
-	seed, err1 := s.cfg.Secrets.Key(ctx, keyName)
-	published, err2 := get[[]byte](s.cfg.Ledger, keyPrefix+s.self)
-	if err := errors.Join(err1, err2); err != nil {
+	seed, err := s.cfg.Secrets.Key(ctx, keyName)
+	if err != nil {
+		return nil, err
+	}
+	published, err := get[[]byte](s.cfg.Ledger, keyPrefix+s.self)
+	if err != nil {
 		return nil, err
 	}
 	key := ed25519.NewKeyFromSeed(seed)
@@ -164,13 +180,14 @@ func (s *Service) Renew(ctx context.Context, ask Requester) (Renewal, error) {
 	for after := ""; ; {
 		page, err := store.Collect(ctx, s.cfg.DB, func(r *Request) []any { return []any{&r.Number, &r.DID} },
 			`SELECT phone, did FROM persons WHERE phone > $1 ORDER BY phone LIMIT $2`, after, pageSize)
-		if err == nil && len(page) == 0 {
+		if err != nil {
+			return o.Renewal, err
+		}
+		if len(page) == 0 {
 			return o.Renewal, o.finish(s.purge(ctx))
 		}
-		if err == nil {
-			after, err = page[len(page)-1].Number, o.obtain(ctx, page)
-		}
-		if err != nil {
+		after = page[len(page)-1].Number
+		if err := o.obtain(ctx, page); err != nil {
 			return o.Renewal, err
 		}
 	}
@@ -228,11 +245,13 @@ func (o *obtainer) obtain(ctx context.Context, subscribers []Request) (err error
 // fetch asks one holder, and stores the statements that are valid and were requested.
 func (o *obtainer) fetch(ctx context.Context, holder string, requests []Request) error {
 	issued, err := o.ask(ctx, holder, requests)
-	if err == nil && len(issued) > 0 {
-		err = o.cfg.Ledger.Refresh(ctx) // The holder may have just published its key.
-	}
 	if err != nil {
 		return err
+	}
+	if len(issued) > 0 { // The holder may have just published its key.
+		if err := o.cfg.Ledger.Refresh(ctx); err != nil {
+			return err
+		}
 	}
 	for _, r := range requests {
 		a := Assertion{Operator: o.self, DID: r.DID, Number: r.Number}
@@ -265,18 +284,24 @@ func (s *Service) purge(ctx context.Context) error {
 	}
 	for after := ""; ; {
 		page, err := s.Ported(ctx, after, pageSize)
-		if err != nil || len(page) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(page) == 0 {
+			return nil
 		}
 		for _, t := range page {
 			st, err := s.read(ctx, t.Number)
-			if err == nil && !st.Ported && (st.Subscriber != t.DID || st.Holder == s.self) {
+			if err != nil {
+				return err
+			}
+			if !st.Ported && (st.Subscriber != t.DID || st.Holder == s.self) {
 				_, err = s.cfg.DB.ExecContext(ctx,
 					`DELETE FROM ported_numbers WHERE phone = $1 AND did = $2 AND recipient = $3 AND expires = $4`,
 					t.Number, st.row.DID, st.row.Recipient, st.row.Expires)
-			}
-			if err != nil {
-				return err
+				if err != nil {
+					return err
+				}
 			}
 		}
 		after = page[len(page)-1].Number

@@ -28,10 +28,10 @@ func (s *Service) Authenticate(ctx context.Context, did string, signed login.Sig
 		return nil, err
 	}
 	key, err := p.match(signed.Key)
-	if err == nil {
-		err = p.CheckSignIn(key, s.cfg.now())
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := p.CheckSignIn(key, s.cfg.now()); err != nil {
 		return nil, err
 	}
 	return &Authentication{Person: p, Key: key, CoolingOff: key.CoolingOff(s.cfg.now()), Signed: signed}, nil

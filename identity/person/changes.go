@@ -120,7 +120,7 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 			}
 			steps = nil
 			touched = map[string]bool{}
-			i = i - 1
+			i--
 		} else if err != nil {
 			results[i] = Enrolled{DID: st.result.DID, Err: err}
 		} else if !st.result.Existing {
@@ -172,9 +172,10 @@ func (a *changeApplier) plan(ctx context.Context, st *step) error {
 	if phonePattern.MatchString(st.Person) {
 		st.phone = st.Person
 		released, err := releasedAt(ctx, a.reads, st.phone)
-		switch order := cmp.Compare(st.Date.UnixMilli(), released); {
-		case err != nil:
+		if err != nil {
 			return err
+		}
+		switch order := cmp.Compare(st.Date.UnixMilli(), released); {
 		case eraseAt != 0 && st.ends(): // The number is still with its former owner.
 		case st.Date.IsZero() || order > 0 || order == 0 && st.Event == SIMChange:
 		case order == 0 && (st.ends() || st.NewPhone != ""):
@@ -201,7 +202,10 @@ func (a *changeApplier) plan(ctx context.Context, st *step) error {
 	if err := a.planRecord(ctx, st); err != nil {
 		return err
 	}
-	return cmp.Or(a.planGroups(ctx, st), st.checkBare())
+	if err := a.planGroups(ctx, st); err != nil {
+		return err
+	}
+	return st.checkBare()
 }
 
 // releasedAt returns when a number last lost its owner, in Unix milliseconds, or 0.
@@ -234,8 +238,12 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 		return err
 	}
 	if st.NewPhone != "" && st.NewPhone != st.phone {
-		if _, err := a.records.didOf(ctx, st.NewPhone); !is(err, reason.UnknownPerson) {
-			return cmp.Or(err, error(reason.New(reason.PhoneTaken, "another subscriber has the new number")))
+		_, err := a.records.didOf(ctx, st.NewPhone)
+		if err == nil {
+			return reason.New(reason.PhoneTaken, "another subscriber has the new number")
+		}
+		if !is(err, reason.UnknownPerson) {
+			return err
 		}
 	}
 	// For the new number, a move to this person's SIM is a swap. A link that was sent earlier may be in the wrong
@@ -280,18 +288,23 @@ func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 	var callers []*step
 	err := a.withdrawals.queue(ctx, func(tx *store.Tx) (list []withdrawal, err error) {
 		for _, st := range steps {
-			var more []withdrawal
 			if st.ends() {
-				more, err = a.end(ctx, tx, st)
-			} else if err = a.stageChange(ctx, tx, st); st.commitment != nil {
+				more, err := a.end(ctx, tx, st)
+				if err != nil {
+					return nil, err
+				}
+				list = append(list, more...)
+				continue
+			}
+			if err := a.stageChange(ctx, tx, st); err != nil {
+				return nil, err
+			}
+			if st.commitment != nil {
 				call := personCall("update", idOf(st.old.DID))
-				call.Arguments["version"], call.Arguments["commitment"] = st.next.Version, st.commitment
+				call.Arguments["version"] = st.next.Version
+				call.Arguments["commitment"] = st.commitment
 				calls = append(calls, call)
 				callers = append(callers, st)
-			}
-			list = append(list, more...)
-			if err != nil {
-				return nil, err
 			}
 		}
 		return list, nil

@@ -108,11 +108,14 @@ func (s *Service) currentConsents(ctx context.Context, condition, did, argument 
 		if err := json.Unmarshal(encoded, &r); err != nil {
 			return nil, fmt.Errorf("decoding a receipt: %w", err)
 		}
-		if err := consent.Check(s.cfg.Ledger, &r.Consent, s.cfg.now()); err == nil {
-			receipts = append(receipts, r)
-		} else if !is(err, reason.ConsentNotCurrent) {
+		err := consent.Check(s.cfg.Ledger, &r.Consent, s.cfg.now())
+		if is(err, reason.ConsentNotCurrent) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		receipts = append(receipts, r)
 	}
 	return receipts, nil
 }
@@ -124,13 +127,16 @@ func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
 		var app string
 		found, err := tx.Row(`UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2 RETURNING client_id`,
 			[]any{did, id}, &app)
-		if err == nil && !found {
-			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
+		if err != nil {
+			return nil, err
+		}
+		if !found {
+			return nil, reason.New(reason.ConsentNotCurrent, "the person has no such consent")
 		}
 		s.cfg.Trail.Record(tx,
 			audittrail.Event{Actor: "person:" + did, Action: "consent.withdraw", Target: "app:" + app})
 		s.suspender.signOut(tx, Ending{DID: did, ConsentID: id})
-		return []withdrawal{{kind: withdrawConsent, subject: id}}, err
+		return []withdrawal{{kind: withdrawConsent, subject: id}}, nil
 	})
 }
 
@@ -145,21 +151,27 @@ func (s *Service) WithdrawFromRemovedApps(ctx context.Context) error {
 		// If the ledger's copy is stale, the next call finds the app.
 		for _, more, _ := apps.Find(s.cfg.Ledger, id); more; {
 			err := s.withdrawals.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
-				list, err := store.Collect(ctx, tx,
-					func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+				list, err := store.Collect(ctx, tx, consentWithdrawal,
 					`UPDATE person_consents SET withdrawn = 1
 					WHERE id IN (SELECT id FROM person_consents WHERE client_id = $1 AND withdrawn = 0 LIMIT 500)
 					RETURNING id`, id)
 				more = len(list) > 0
 				return list, err
 			})
-			if err == nil { // Sending each batch keeps the queue short for urgent withdrawals.
-				err = s.withdrawals.flush(ctx)
-			}
 			if err != nil {
+				return fmt.Errorf("withdrawing the consents to a removed app: %w", err)
+			}
+			// Sending each batch keeps the queue short for urgent withdrawals.
+			if err := s.withdrawals.flush(ctx); err != nil {
 				return fmt.Errorf("withdrawing the consents to a removed app: %w", err)
 			}
 		}
 	}
 	return nil
+}
+
+// consentWithdrawal makes w the withdrawal of a consent, and returns the destination for the column with its id.
+func consentWithdrawal(w *withdrawal) []any {
+	w.kind = withdrawConsent
+	return []any{&w.subject}
 }

@@ -2,7 +2,6 @@ package person
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/base64"
 	"encoding/csv"
 	"encoding/json"
@@ -115,7 +114,13 @@ func (c *CSVReader) Read() (Row, error) {
 			row.Claims[name] = ClaimValue(field)
 		}
 	}
-	if row.Err = cmp.Or(row.Err, dateErr, simErr); row.Err == nil {
+	switch {
+	case row.Err != nil:
+	case dateErr != nil:
+		row.Err = dateErr
+	case simErr != nil:
+		row.Err = simErr
+	default:
 		row.Err = row.classify(change, keyErr == nil && proofErr == nil)
 	}
 	return row, nil
@@ -134,7 +139,9 @@ func (row *Row) classify(c Change, base64OK bool) error {
 	case !enrol && row.Groups != nil, enrol && len(c.AddGroups)+len(c.RemoveGroups) > 0:
 		return reason.New(reason.BadGroup, "an enrolment has groups, and an update has add_groups and remove_groups")
 	case !enrol:
-		c.Person, c.Claims, row.Change = row.Handle(), row.Claims, &c
+		c.Person = row.Handle()
+		c.Claims = row.Claims
+		row.Change = &c
 		if encoded, _ := json.Marshal(c); len(encoded) > 2*maxClaims {
 			return reason.New(reason.BadPersonData, "the claims must be JSON of at most %d bytes", maxClaims)
 		}

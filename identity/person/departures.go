@@ -36,20 +36,29 @@ func (ds *departures) settle(ctx context.Context) error {
 			continue
 		}
 		gone := entry.Operator != ds.cfg.Ledger.Operator()
-		notice, err := ds.notifier.departureNotice(ctx, d.did)
-		if err == nil {
-			err = ds.withdrawals.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
-				return ds.settleOne(ctx, tx, d, gone, notice)
-			})
-		}
-		if err == nil && gone {
-			err = store.Scrub(ctx, ds.cfg.DB)
-		}
-		if err != nil {
+		if err := ds.finish(ctx, d, gone); err != nil {
 			return fmt.Errorf("deleting a ported subscriber: %w", err)
 		}
 	}
 	return nil
+}
+
+// finish runs settleOne in a transaction. If the person is gone, it then removes their rows from the database's files.
+func (ds *departures) finish(ctx context.Context, d departure, gone bool) error {
+	notice, err := ds.notifier.departureNotice(ctx, d.did)
+	if err != nil {
+		return err
+	}
+	err = ds.withdrawals.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+		return ds.settleOne(ctx, tx, d, gone, notice)
+	})
+	if err != nil {
+		return err
+	}
+	if !gone {
+		return nil
+	}
+	return store.Scrub(ctx, ds.cfg.DB)
 }
 
 // settleOne ends a departure. If the person is not gone, a change of their record has cancelled the release.
@@ -58,8 +67,11 @@ func (ds *departures) settleOne(
 ) ([]withdrawal, error) {
 	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`,
 		d.did, d.version))
-	if err != nil || !first || !gone {
+	if err != nil {
 		return nil, err
+	}
+	if !first || !gone {
+		return nil, nil
 	}
 	notice(tx)
 	ds.suspender.signOut(tx, Ending{DID: d.did})

@@ -112,9 +112,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 	}
 	results := make([]Enrolled, len(requests))
 	for i, r := range requests {
-		if results[i].Err = r.CheckAttributes(); results[i].Err == nil {
-			results[i].Err = cmp.Or(checkDate(r.SIMChangedAt, s.cfg.now()), r.checkKey())
-		}
+		results[i].Err = r.check(s.cfg.now())
 	}
 	calls, callers, err := s.stage(ctx, requests, results)
 	if err != nil {
@@ -146,6 +144,17 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 		}
 	}
 	return results, nil
+}
+
+// check validates a request without reading the database.
+func (e *Enrolment) check(now time.Time) error {
+	if err := e.CheckAttributes(); err != nil {
+		return err
+	}
+	if err := checkDate(e.SIMChangedAt, now); err != nil {
+		return err
+	}
+	return e.checkKey()
 }
 
 // stage stores the valid requests and fills in their results. It returns the calls that publish them, and the index of
@@ -184,9 +193,13 @@ func (s *Service) stage(
 // enrolment did not reach the ledger keeps its DID and gets a new record.
 func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, result *Enrolled) ([]byte, error) {
 	if date := cmp.Or(r.SIMChangedAt, r.Date); !date.IsZero() { // An old export must not bring a former owner back.
-		if released, err := releasedAt(ctx, tx, r.Phone); err != nil || date.Unix() < released/1000 {
-			result.Err = outdated(released)
+		released, err := releasedAt(ctx, tx, r.Phone)
+		if err != nil {
 			return nil, err
+		}
+		if date.Unix() < released/1000 {
+			result.Err = outdated(released)
+			return nil, nil
 		}
 	}
 	var eraseAt int64
@@ -270,10 +283,13 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 		return nil
 	}
 	groups, err := s.Groups(ctx, did) // An old export must not bring a membership back.
-	if missing := slices.DeleteFunc(slices.Clone(r.Groups), in(groups)); err == nil && len(missing) > 0 {
+	if err != nil {
+		return err
+	}
+	if missing := slices.DeleteFunc(slices.Clone(r.Groups), in(groups)); len(missing) > 0 {
 		return reason.New(reason.PhoneTaken, "the person is enrolled, but not in %s; send an update", missing[0])
 	}
-	return err
+	return nil
 }
 
 // storeRecord stores a version of a person's record and returns its commitment.
@@ -297,8 +313,11 @@ func indexKey(ctx context.Context, tx *store.Tx, did, keyID string, passkey *Pas
 	inserted, err := store.Changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential)
 		VALUES ($1, $2, $3, $4)
 		ON CONFLICT DO NOTHING`, keyID, did, credentialID, credential))
-	if inserted || err != nil {
+	if err != nil {
 		return err
+	}
+	if inserted {
+		return nil
 	}
 	// An earlier attempt may have reserved the key for the same person.
 	err = tx.QueryRowContext(ctx, `SELECT id FROM person_keys WHERE id = $1 AND did = $2 AND contract IS NULL`,

@@ -1,7 +1,6 @@
 package person
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -58,8 +57,11 @@ func (s *Service) List(ctx context.Context, f Filter, after string, limit int) (
 // Summary returns one subscriber's summary, or reason.UnknownPerson.
 func (s *Service) Summary(ctx context.Context, did string) (Summary, error) {
 	list, err := s.summaries(ctx, `did = $1`, did)
+	if err != nil {
+		return Summary{}, err
+	}
 	if len(list) == 0 {
-		return Summary{}, cmp.Or(err, error(reason.New(reason.UnknownPerson, "")))
+		return Summary{}, reason.New(reason.UnknownPerson, "")
 	}
 	return list[0], nil
 }
@@ -73,6 +75,9 @@ func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]S
 		name, suspended <> 0, erase_at,
 		coalesce((SELECT '["' || string_agg(g.name, '","') || '"]' FROM person_groups g WHERE g.did = p.did), 'null')
 		FROM persons p WHERE `+where, args...)
+	if err != nil {
+		return nil, err
+	}
 	for i, p := range list {
 		slices.Sort(p.Groups)
 		list[i].EraseAt = p.EraseAt.UTC()
@@ -80,7 +85,7 @@ func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]S
 			list[i].EraseAt = time.Time{}
 		}
 	}
-	return list, err
+	return list, nil
 }
 
 // ScheduleErasure suspends a person at once, and has Run erase them after ErasureDelay. Repeating the call keeps the
@@ -110,14 +115,20 @@ func (s *Service) CancelErasure(ctx context.Context, did string) error {
 		found, err := tx.Row(`UPDATE persons SET erase_at = 0
 			WHERE did = $1 AND coalesce(phone, '') = $2 AND erase_at > $3 RETURNING was_suspended`,
 			[]any{did, p.Phone, s.cfg.now().UnixMilli()}, &wasSuspended)
-		if err == nil && !found {
+		if err != nil {
+			return err
+		}
+		if !found {
 			return reason.New(reason.BadRequest, "the person has no erasure that can be cancelled")
 		}
 		tx.Change(`DELETE FROM released_numbers WHERE phone = $1`, p.Phone)
 		return tx.Err()
 	})
-	if err != nil || wasSuspended != 0 {
+	if err != nil {
 		return err
+	}
+	if wasSuspended != 0 {
+		return nil
 	}
 	return s.Resume(ctx, did)
 }
@@ -133,8 +144,11 @@ func (s *Service) eraseDue(ctx context.Context) error {
 	now := s.cfg.now()
 	due, err := store.Collect(ctx, s.cfg.DB, store.Single[string],
 		`SELECT did FROM persons WHERE erase_at > 0 AND erase_at <= $1 LIMIT $2`, now.UnixMilli(), MaxEnrolments)
-	if err != nil || len(due) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(due) == 0 {
+		return nil
 	}
 	err = s.withdrawals.queue(ctx, func(tx *store.Tx) (list []withdrawal, _ error) {
 		for _, did := range slices.Sorted(slices.Values(due)) {
@@ -157,5 +171,8 @@ func (s *Service) eraseDue(ctx context.Context) error {
 		tx.Change(`DELETE FROM released_numbers WHERE released_at < $1`, now.Add(-releaseMemory).UnixMilli())
 		return list, tx.Err()
 	})
-	return cmp.Or(err, store.Scrub(ctx, s.cfg.DB))
+	if err != nil {
+		return err
+	}
+	return store.Scrub(ctx, s.cfg.DB)
 }

@@ -15,7 +15,8 @@ import (
 // text may also start the time of a scheduled erasure, or the status "active", "suspended" or "erased at".
 func (s *Service) Search(ctx context.Context, text string, limit int) (list []Summary, _ error) {
 	text = store.Fold(text)
-	did, number := text, strings.NewReplacer(" ", "", "-", "", "(", "", ")", "").Replace(text)
+	did := text
+	number := strings.NewReplacer(" ", "", "-", "", "(", "", ")", "").Replace(text)
 	if !strings.HasPrefix(text, "did:") {
 		did = s.cfg.did(text)
 	}
@@ -31,14 +32,20 @@ func (s *Service) Search(ctx context.Context, text string, limit int) (list []Su
 				store.Period(strings.TrimPrefix(text, "erased at ")))},
 		store.Lookup{Key: `did`, Table: `persons`, Column: `suspended`, Range: store.Status(text, "suspended", 1, 2)},
 		store.Lookup{Key: `did`, Table: `persons`, Column: `suspended`, Range: store.Status(text, "active", 0, 1)})
+	if err != nil {
+		return nil, err
+	}
 	for _, did := range dids {
-		if p, err := s.Summary(ctx, did); err == nil {
-			list = append(list, p)
-		} else if !is(err, reason.UnknownPerson) { // The person may have been erased just now.
+		p, err := s.Summary(ctx, did)
+		if is(err, reason.UnknownPerson) { // The person may have been erased just now.
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		list = append(list, p)
 	}
-	return list, err
+	return list, nil
 }
 
 // indexNames stores a person's name for lists, and the terms by which Search and duplicates find them. An erasure

@@ -1,7 +1,6 @@
 package person
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -146,8 +145,10 @@ func (ke *keyEditor) publish(ctx context.Context, p *Person, next Record, action
 		return nil, fmt.Errorf("storing the record: %w", err)
 	}
 	call := personCall("update", idOf(p.DID))
-	call.Arguments["version"], call.Arguments["commitment"] = next.Version, commitment
-	if err = registry.One(ke.cfg.Ledger.Call(ctx, call)); registry.Refused(err, refusedChanged) {
+	call.Arguments["version"] = next.Version
+	call.Arguments["commitment"] = commitment
+	err = registry.One(ke.cfg.Ledger.Call(ctx, call))
+	if registry.Refused(err, refusedChanged) {
 		err = reason.New(reason.PersonChanged, "")
 	} else if err != nil {
 		err = fmt.Errorf("publishing the commitment: %w", err)
@@ -156,8 +157,12 @@ func (ke *keyEditor) publish(ctx context.Context, p *Person, next Record, action
 	if !admin.Indeterminate(err) {
 		change.Result = audittrail.ResultOf(err)
 	}
-	if err := cmp.Or(err, ke.cfg.Trail.Write(ctx, change)); err != nil {
+	trailErr := ke.cfg.Trail.Write(ctx, change) // The trail records a failure too.
+	if err != nil {
 		return nil, err
+	}
+	if trailErr != nil {
+		return nil, trailErr
 	}
 	_, err = ke.cfg.DB.ExecContext(ctx,
 		`DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`,

@@ -102,6 +102,9 @@ func (s *Service) Passkeys(ctx context.Context, p *Person) ([]Passkey, error) {
 		func(r *row) []any { return []any{&r.id, &r.CredentialID, &r.Credential} },
 		`SELECT id, credential_id, credential FROM person_keys WHERE did = $1 AND credential_id IS NOT NULL
 			ORDER BY id`, p.DID)
+	if err != nil {
+		return nil, store.Wrap("listing the passkeys", err)
+	}
 	var passkeys []Passkey
 	for _, r := range rows {
 		if key := p.Key(r.id); key != nil {
@@ -109,7 +112,7 @@ func (s *Service) Passkeys(ctx context.Context, p *Person) ([]Passkey, error) {
 			passkeys = append(passkeys, r.Passkey)
 		}
 	}
-	return passkeys, store.Wrap("listing the passkeys", err)
+	return passkeys, nil
 }
 
 // ByCredential is like Get, but finds the person by the WebAuthn credential id of a passkey, which it also returns.

@@ -69,19 +69,25 @@ func (r *recordReader) read(ctx context.Context, did string) (*Person, error) {
 		return nil, lookupError(err)
 	}
 	p, err := unseal(did, encoded, entry)
-	if err == nil && suspended != 0 {
+	if err != nil {
+		return nil, err
+	}
+	if suspended != 0 {
 		p.Status = login.Suspended
 	}
-	return p, err
+	return p, nil
 }
 
 // active is get for a person who must not be suspended.
 func (r *recordReader) active(ctx context.Context, did string) (*Person, error) {
 	p, err := r.get(ctx, did)
-	if err == nil && p.Status != login.Active {
+	if err != nil {
+		return nil, err
+	}
+	if p.Status != login.Active {
 		return nil, reason.New(reason.PersonSuspended, "")
 	}
-	return p, err
+	return p, nil
 }
 
 // phoneForm explains phonePattern.
@@ -100,8 +106,11 @@ func (r *recordReader) didOf(ctx context.Context, phone string) (did string, err
 func (r *recordReader) groups(ctx context.Context, did string) ([]string, error) {
 	names, err := store.Collect(ctx, r.reads, store.Single[string], `SELECT name FROM person_groups WHERE did = $1`,
 		did)
+	if err != nil {
+		return nil, store.Wrap("reading a person's groups", err)
+	}
 	slices.Sort(names)
-	return append([]string{}, names...), store.Wrap("reading a person's groups", err)
+	return append([]string{}, names...), nil
 }
 
 // lookupError turns a missing row into reason.UnknownPerson.

@@ -36,8 +36,11 @@ type notifier struct {
 // change, but never keeps a key from being removed.
 func (n *notifier) noticesOf(ctx context.Context, p *Person, next *Record) (notices, error) {
 	var stored body // The caller may have changed p.
-	if err := json.Unmarshal(p.encoded, &stored); err != nil || n.cfg.Webhook == nil {
+	if err := json.Unmarshal(p.encoded, &stored); err != nil {
 		return nil, err
+	}
+	if n.cfg.Webhook == nil {
+		return nil, nil
 	}
 	list := notices{}
 	for kind, keys := range map[string][]Key{
@@ -69,8 +72,11 @@ func (n *notifier) departureNotice(ctx context.Context, did string) (queue func(
 	data := callout.Data{DID: did, Expires: n.cfg.now().Add(noticeLifetime)}
 	found, err := store.Found(n.reads.QueryRowContext(ctx,
 		`SELECT phone FROM persons WHERE did = $1 AND phone IS NOT NULL`, did), &data.Phone)
+	if err != nil {
+		return nil, err
+	}
 	if !found || n.cfg.Webhook == nil {
-		return func(*store.Tx) {}, err
+		return func(*store.Tx) {}, nil
 	}
 	_, queue, err = n.cfg.Webhook.Prepare(ctx, callout.Notices, did,
 		callout.Event{Type: callout.PersonPorted, Data: data})
@@ -101,5 +107,8 @@ func (s *Service) ConfirmNotice(ctx context.Context, e callout.Event) (bool, err
 	if is(err, reason.UnknownPerson) {
 		return false, nil
 	}
-	return err == nil && p.shows(e.Type, e.Data.KeyID), err
+	if err != nil {
+		return false, err
+	}
+	return p.shows(e.Type, e.Data.KeyID), nil
 }

@@ -1,7 +1,6 @@
 package person
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -49,9 +48,12 @@ func (s *Service) Onboarding(ctx context.Context, phone string, sent time.Time) 
 	} else if err != nil {
 		return nil, err
 	}
-	groups, groupsErr := s.Groups(ctx, p.DID)
+	groups, err := s.Groups(ctx, p.DID)
+	if err != nil {
+		return nil, err
+	}
 	released, err := releasedAt(ctx, s.reads, phone)
-	if err := cmp.Or(groupsErr, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if p.Status != login.Active || p.everHadKey() || len(groups) > 0 || p.hasAccountName() || p.Link != nil ||

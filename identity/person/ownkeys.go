@@ -73,21 +73,39 @@ func (s *Service) RenameKey(ctx context.Context, p *Person, keyID, name string) 
 // RemoveDueKeys completes the removals whose time has come. Those of a suspended person wait. Run calls it regularly.
 func (s *Service) RemoveDueKeys(ctx context.Context) error {
 	now := s.cfg.now()
-	dids, failed := store.Collect(ctx, s.cfg.DB, store.Single[string],
+	dids, err := store.Collect(ctx, s.cfg.DB, store.Single[string],
 		`SELECT DISTINCT did FROM person_key_removals JOIN persons USING (did)
 		WHERE due <= $1 AND suspended = 0`, now.UnixMilli())
+	if err != nil {
+		return err
+	}
+	var failed error // The first failure is reported, and does not hold up the other persons.
 	for _, did := range dids {
-		p, err := s.Get(ctx, did)
-		for err == nil {
-			i := slices.IndexFunc(p.Keys, func(k Key) bool { return k.Removal.By != "" && !now.Before(k.Removal.At) })
-			if i < 0 {
-				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`,
-					did, now.UnixMilli())
-				break
-			}
-			p, err = s.keys.remove(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
+		err := s.removeDueKeysOf(ctx, did, now)
+		if failed == nil {
+			failed = err
 		}
-		failed = cmp.Or(failed, err)
 	}
 	return failed
+}
+
+// removeDueKeysOf completes one person's removals that are due, one key at a time.
+func (s *Service) removeDueKeysOf(ctx context.Context, did string, now time.Time) error {
+	p, err := s.Get(ctx, did)
+	if err != nil {
+		return err
+	}
+	for {
+		i := slices.IndexFunc(p.Keys, func(k Key) bool { return k.Removal.By != "" && !now.Before(k.Removal.At) })
+		if i < 0 {
+			break
+		}
+		p, err = s.keys.remove(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
+		if err != nil {
+			return err
+		}
+	}
+	_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`,
+		did, now.UnixMilli())
+	return err
 }

@@ -6,7 +6,6 @@ package person
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -66,8 +65,12 @@ func (r *Porting) Sign(card crypto.Signer) (err error) {
 	if r.Key, err = login.CardKey(card); err != nil {
 		return err
 	}
-	if r.Signature, err = login.Sign(card, r.Message()); err != nil || r.NewCard == nil {
+	r.Signature, err = login.Sign(card, r.Message())
+	if err != nil {
 		return err
+	}
+	if r.NewCard == nil {
+		return nil
 	}
 	r.Endorsement, err = login.Sign(card, login.EndorsementMessage(r.DID, r.Version, r.NewCard.Key()))
 	return err
@@ -109,8 +112,11 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	key := Key{AddedAt: s.cfg.now(), BeganByText: p.beganByText()}
 	if r.NewPasskey != nil {
 		key.Key = *r.NewPasskey
-	} else if key.Key, err = (&NewKey{Card: r.NewCard}).key(p.Phone); err != nil {
-		return Key{}, err
+	} else {
+		key.Key, err = (&NewKey{Card: r.NewCard}).key(p.Phone)
+		if err != nil {
+			return Key{}, err
+		}
 	}
 	key.Endorsements, err = s.keys.endorse(p, key.Key, login.Endorsement{
 		By:        r.Key,
@@ -138,8 +144,10 @@ func (s *Service) PortOut(ctx context.Context, r *Porting) (record []byte, err e
 		return nil, fmt.Errorf("storing the departure: %w", err)
 	}
 	call := personCall("port_out", idOf(p.DID))
-	call.Work, call.Arguments["version"], call.Arguments["to"], call.Arguments["expires"] = portingWork, p.Version,
-		r.To, r.Expires
+	call.Work = portingWork
+	call.Arguments["version"] = p.Version
+	call.Arguments["to"] = r.To
+	call.Arguments["expires"] = r.Expires
 	if err := registry.One(s.cfg.Ledger.Call(ctx, call)); err != nil {
 		return nil, portingError(err)
 	}
@@ -224,7 +232,9 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 		return fmt.Errorf("storing the record: %w", err)
 	}
 	call := personCall("port_in", idOf(r.DID))
-	call.Work, call.Arguments["version"], call.Arguments["commitment"] = portingWork, next.Version, commitment
+	call.Work = portingWork
+	call.Arguments["version"] = next.Version
+	call.Arguments["commitment"] = commitment
 	refusals, err := s.cfg.Ledger.Call(ctx, call)
 	if err != nil { // The call may still succeed, so the record stays.
 		return portingError(err)
@@ -234,7 +244,11 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 	}
 	change := keyChange(r.DID, "key.port-in", next.Version)
 	change.Result = audittrail.ResultOf(err)
-	return cmp.Or(err, s.cfg.Trail.Write(ctx, change))
+	trailErr := s.cfg.Trail.Write(ctx, change) // The trail records a refusal too.
+	if err != nil {
+		return err
+	}
+	return trailErr
 }
 
 // stageArrival stores the first record of a ported person, and returns its commitment.
@@ -261,11 +275,12 @@ func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commi
 func (s *Service) unstageArrival(ctx context.Context, did string, commitment []byte) error {
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		_, err := tx.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND commitment = $2`, did, commitment)
-		if err == nil {
-			_, err = tx.ExecContext(ctx,
-				`DELETE FROM persons WHERE did = $1 AND did NOT IN (SELECT did FROM person_records WHERE did = $1)`,
-				did)
+		if err != nil {
+			return err
 		}
+		_, err = tx.ExecContext(ctx,
+			`DELETE FROM persons WHERE did = $1 AND did NOT IN (SELECT did FROM person_records WHERE did = $1)`,
+			did)
 		return err
 	})
 }

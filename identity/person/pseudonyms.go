@@ -91,14 +91,20 @@ func (s *Service) reservePseudonym(ctx context.Context, did string, p Pseudonym)
 	inserted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract, provider)
 		VALUES ($1, $2, $3, $4)
 		ON CONFLICT DO NOTHING`, p.Key, did, p.Contract, p.Provider))
-	if inserted || err != nil {
-		return inserted, err
+	if err != nil {
+		return false, err
+	}
+	if inserted {
+		return true, nil
 	}
 	own, err := s.Pseudonyms(ctx, did)
+	if err != nil {
+		return false, err
+	}
 	samePlace := func(other Pseudonym) bool { return other.Contract == p.Contract && other.Provider == p.Provider }
 	switch {
-	case err != nil || slices.Contains(own, p):
-		return false, err
+	case slices.Contains(own, p):
+		return false, nil
 	case slices.ContainsFunc(own, samePlace):
 		return false, reason.New(reason.PseudonymExists, "to keep both, name another provider for the new one")
 	}
@@ -113,6 +119,7 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 		appointments = append(appointments, p.appointment(false))
 	}
 	refusals, err := s.cfg.Ledger.Appoint(ctx, appointments...)
+	// The check runs after a failure too, because the ledger may have taken the appointments anyway.
 	ctx = context.WithoutCancel(ctx)
 	for _, p := range list {
 		var suspended int64

@@ -2,7 +2,6 @@ package person
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -161,7 +160,13 @@ const maxClaims = 4 << 10
 // CheckAttributes validates the phone number or the id, the claims and the groups. Its errors quote no personal data,
 // because errors may be logged.
 func (e *Enrolment) CheckAttributes() error {
-	return cmp.Or(e.checkHandle(), checkClaims(e.Claims), CheckGroups(e.Groups...))
+	if err := e.checkHandle(); err != nil {
+		return err
+	}
+	if err := checkClaims(e.Claims); err != nil {
+		return err
+	}
+	return CheckGroups(e.Groups...)
 }
 
 func checkClaims(claims map[string]any) error {

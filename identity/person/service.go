@@ -125,11 +125,18 @@ func (s *Service) DID(ctx context.Context, phone string) (did string, err error)
 // which the account gets its first key.
 func (s *Service) Groups(ctx context.Context, did string) ([]string, error) {
 	groups, err := s.records.groups(ctx, did)
-	if err != nil || len(groups) == 0 {
+	if err != nil {
 		return groups, err
 	}
-	if p, err := s.Get(ctx, did); err != nil || p.beganByText() {
+	if len(groups) == 0 {
+		return groups, nil
+	}
+	p, err := s.Get(ctx, did)
+	if err != nil {
 		return []string{}, err
+	}
+	if p.beganByText() {
+		return []string{}, nil
 	}
 	return groups, nil
 }
@@ -141,10 +148,13 @@ func (s *Service) ByPhone(ctx context.Context, phone string) (*Person, error) {
 		return nil, err
 	}
 	p, err := s.Get(ctx, did)
-	if err == nil && p.Phone != phone {
+	if err != nil {
+		return nil, err
+	}
+	if p.Phone != phone {
 		return nil, reason.New(reason.RecordMismatch, "")
 	}
-	return p, err
+	return p, nil
 }
 
 // ByKey is like Get, but finds the person by the id of one of their login keys.
@@ -156,10 +166,13 @@ func (s *Service) ByKey(ctx context.Context, keyID string) (*Person, error) {
 		return nil, lookupError(err)
 	}
 	p, err := s.Get(ctx, did)
-	if err == nil && p.Key(keyID) == nil {
+	if err != nil {
+		return nil, err
+	}
+	if p.Key(keyID) == nil {
 		return nil, reason.New(reason.UnknownPerson, "")
 	}
-	return p, err
+	return p, nil
 }
 
 // Run deletes the subscribers who have moved to another operator or whose erasure is due, and retries the withdrawals
@@ -168,7 +181,7 @@ func (s *Service) Run(ctx context.Context) {
 	daemon.Every(ctx, s.cfg.Logger, "send withdrawals to the ledger", retryInterval, s.Maintain)
 }
 
-// Maintain does one round of Run's work.
+// Maintain does one round of Run's work. The jobs are independent, so each runs even if another fails.
 func (s *Service) Maintain(ctx context.Context) error {
 	return errors.Join(s.departures.settle(ctx), s.eraseDue(ctx), s.withdrawals.flush(ctx), s.RemoveDueKeys(ctx),
 		store.FinishScrub(ctx, s.cfg.DB))

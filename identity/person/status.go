@@ -1,7 +1,6 @@
 package person
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,20 +71,26 @@ func suspend(ctx context.Context, tx *store.Tx, did string, final bool) ([]withd
 		list[0].kind = erasePerson
 	}
 	own, err := pseudonyms(ctx, tx, did)
+	if err != nil {
+		return nil, err
+	}
 	for _, p := range own {
 		list = append(list, p.withdrawals(final)...)
 	}
-	return list, err
+	return list, nil
 }
 
 func setSuspended(ctx context.Context, tx *store.Tx, did string, suspended int64) error {
 	found, err := store.Changed(tx.ExecContext(ctx,
 		`UPDATE persons SET suspended = $2 WHERE did = $1 AND (erase_at = 0 OR suspended <= $2)`,
 		did, suspended))
-	if err == nil && !found {
+	if err != nil {
+		return err
+	}
+	if !found {
 		return reason.New(reason.UnknownPerson, "")
 	}
-	return err
+	return nil
 }
 
 // Resume ends a suspension and appoints the person's pseudonyms again. After a failure, repeat the call.
@@ -98,8 +103,12 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 	if err != nil && !mismatch {
 		return err
 	}
-	if p, err := s.Summary(ctx, did); err != nil || !p.EraseAt.IsZero() {
-		return cmp.Or(err, error(reason.New(reason.ErasurePending, "")))
+	p, err := s.Summary(ctx, did)
+	if err != nil {
+		return err
+	}
+	if !p.EraseAt.IsZero() {
+		return reason.New(reason.ErasurePending, "")
 	}
 	if mismatch {
 		if err := s.keys.repair(ctx, did); err != nil {
@@ -119,11 +128,17 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 		return fmt.Errorf("recording the resumption: %w", err)
 	}
 	own, err := s.Pseudonyms(ctx, did)
-	if err != nil || len(own) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(own) == 0 {
+		return nil
+	}
 	refusals, err := s.appoint(ctx, did, own...)
-	return errors.Join(append(refusals, err)...)
+	if err != nil {
+		return err
+	}
+	return errors.Join(refusals...)
 }
 
 // Erase deletes at once everything that the database holds about a person. On the ledger it deactivates their DID and
@@ -157,8 +172,7 @@ func remove(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error)
 	if err != nil {
 		return nil, err
 	}
-	consents, err := store.Collect(ctx, tx,
-		func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+	consents, err := store.Collect(ctx, tx, consentWithdrawal,
 		`SELECT id FROM person_consents WHERE did = $1 AND withdrawn = 0`, did)
 	if err != nil {
 		return nil, err

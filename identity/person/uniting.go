@@ -6,7 +6,6 @@ package person
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -59,7 +58,9 @@ func (m *personCopy) newDID(consortium string) string {
 // recognises its own commitment, and need not trust the database for that.
 func (m *personCopy) reseal(consortium string) (err error) {
 	b := body{Salt: deriver(m.old.salt)(slotUnitedSalt, []byte(m.nonce)), Record: m.old.Record}
-	b.Version, b.Porting, b.Keys = 1, nil, slices.Clone(b.Keys)
+	b.Version = 1
+	b.Porting = nil
+	b.Keys = slices.Clone(b.Keys)
 	for i := range b.Keys {
 		b.Keys[i].Endorsements = nil // They name the old DID.
 	}
@@ -78,8 +79,11 @@ func (s *Service) CopyTo(ctx context.Context, l registry.Ledger, consortium stri
 			`SELECT did FROM persons p WHERE did > $1 AND NOT EXISTS
 			(SELECT 1 FROM person_moves m WHERE m.did = p.did AND nonce = '' AND body IS NOT NULL)
 			ORDER BY did LIMIT $2`, after, unitingPage)
-		if err != nil || len(page) == 0 {
-			return cmp.Or(err, s.reportPseudonyms(ctx, left))
+		if err != nil {
+			return err
+		}
+		if len(page) == 0 {
+			return s.reportPseudonyms(ctx, left)
 		}
 		if err := s.copyPage(ctx, to, page, left); err != nil {
 			return err
@@ -91,11 +95,14 @@ func (s *Service) CopyTo(ctx context.Context, l registry.Ledger, consortium stri
 func (s *Service) reportPseudonyms(ctx context.Context, left func(what, why string)) error {
 	var n int64
 	err := s.cfg.DB.QueryRowContext(ctx, `SELECT count(*) FROM person_keys WHERE contract IS NOT NULL`).Scan(&n)
+	if err != nil {
+		return err
+	}
 	if n > 0 {
 		left(fmt.Sprintf("the pseudonyms of people (%d)", n),
 			"their roles and grants belong to the old ledger's contracts; add them again")
 	}
-	return err
+	return nil
 }
 
 // copyPage publishes and stores at most unitingPage persons.
@@ -153,7 +160,7 @@ func publishCopies(ctx context.Context, to *recordReader, list []*personCopy) (a
 	}
 	for _, m := range list {
 		enrolled := refusals[0]
-		suspended := error(nil)
+		var suspended error
 		refusals = refusals[1:]
 		if m.old.Status != login.Active {
 			suspended = refusals[0]
@@ -169,8 +176,11 @@ func publishCopies(ctx context.Context, to *recordReader, list []*personCopy) (a
 				continue
 			}
 		}
-		if err := cmp.Or(enrolled, suspended); err != nil {
-			return nil, fmt.Errorf("enrolling %s: %w", m.did, err)
+		if enrolled != nil {
+			return nil, fmt.Errorf("enrolling %s: %w", m.did, enrolled)
+		}
+		if suspended != nil {
+			return nil, fmt.Errorf("enrolling %s: %w", m.did, suspended)
 		}
 	}
 	return again, nil
@@ -186,6 +196,9 @@ func Switch(ctx context.Context, db *store.DB, consortium string, rename func(tx
 				func(m *personCopy) []any { return []any{&m.did, &m.nonce, &m.commitment, &m.body} },
 				`DELETE FROM person_moves WHERE did IN (SELECT did FROM person_moves ORDER BY did LIMIT $1)
 				RETURNING did, nonce, commitment, body`, MaxEnrolments)
+			if err != nil {
+				return err
+			}
 			for _, m := range page {
 				if m.body == nil {
 					tx.Change(`DELETE FROM persons WHERE did = $1`, m.did)
@@ -195,7 +208,7 @@ func Switch(ctx context.Context, db *store.DB, consortium string, rename func(tx
 				rename(tx, m.did, m.newDID(consortium))
 			}
 			more = len(page) > 0
-			return err
+			return nil
 		})
 		if err != nil {
 			return fmt.Errorf("giving the subscribers their new DIDs: %w", err)
@@ -203,7 +216,10 @@ func Switch(ctx context.Context, db *store.DB, consortium string, rename func(tx
 	}
 	// Another operator could have taken a consent's id on the new ledger, which would refuse its withdrawal for ever.
 	_, err := db.ExecContext(ctx, `DELETE FROM person_withdrawals WHERE kind = $1`, withdrawConsent)
-	return cmp.Or(err, store.Scrub(ctx, db))
+	if err != nil {
+		return err
+	}
+	return store.Scrub(ctx, db)
 }
 
 // apply changes a person's rows. The receipts of consents stay until erasure, as after any withdrawal.

@@ -84,8 +84,11 @@ func (q *withdrawalQueue) flush(ctx context.Context) error {
 	queued, err := store.Collect(ctx, q.cfg.DB,
 		func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
 		`SELECT id, kind, subject, contract FROM person_withdrawals ORDER BY kind <> $1, id`, withdrawRole)
-	if err != nil || len(queued) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(queued) == 0 {
+		return nil
 	}
 	refusals, err := q.send(ctx, queued)
 	if err != nil {
@@ -96,15 +99,18 @@ func (q *withdrawalQueue) flush(ctx context.Context) error {
 		for i, w := range queued {
 			if !w.done(refusals[i]) {
 				failures = append(failures, refusals[i])
-			} else if _, err := tx.ExecContext(ctx, `DELETE FROM person_withdrawals WHERE id = $1`, w.id); err != nil {
+				continue
+			}
+			if _, err := tx.ExecContext(ctx, `DELETE FROM person_withdrawals WHERE id = $1`, w.id); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	if err == nil { // The deleted rows link an erased person to their pseudonyms.
-		err = store.Scrub(ctx, q.cfg.DB)
+	if err != nil {
+		return errors.Join(append(failures, err)...)
 	}
+	err = store.Scrub(ctx, q.cfg.DB) // The deleted rows link an erased person to their pseudonyms.
 	return errors.Join(append(failures, err)...)
 }
 

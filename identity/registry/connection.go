@@ -121,11 +121,14 @@ func (c *Connection) get(contract, key string) (index uint64, value []byte, err 
 	}
 	err = c.cfg.Mirror.Read(func(s *mirror.State) error {
 		stored, err := c.record(s, record.ContractKey(contract, []byte(key)))
+		if err != nil {
+			return err
+		}
 		if len(stored) > 8 {
 			index = binary.BigEndian.Uint64(stored)
 			value = slices.Clone(stored[8:])
 		}
-		return err
+		return nil
 	})
 	return index, value, err
 }
@@ -144,12 +147,13 @@ func (c *Connection) record(s *mirror.State, key []byte) ([]byte, error) {
 		return stored, nil
 	}
 	stored, err := s.Get(hookName, key)
-	if err == nil {
-		c.mu.Lock()
-		cached[string(key)] = stored
-		c.mu.Unlock()
+	if err != nil {
+		return nil, err
 	}
-	return stored, err
+	c.mu.Lock()
+	cached[string(key)] = stored
+	c.mu.Unlock()
+	return stored, nil
 }
 
 // Prove implements Ledger.

@@ -114,19 +114,25 @@ func (c *Checker) remembers(app *apps.App) bool {
 
 func (c *Checker) decide(ctx context.Context, app *apps.App) (Status, error) {
 	s, err := c.Status(ctx, app)
+	if err != nil {
+		return s, err
+	}
 	// An operator must not delay a withdrawal by registering more apps than Maintain can check.
 	age := c.cfg.Now().Sub(s.CheckedAt)
-	if err == nil && (age > checkInterval+retryInterval || !s.Proved && age > memoryTime) {
+	if age > checkInterval+retryInterval || !s.Proved && age > memoryTime {
 		if !c.spend(app.Operator) {
 			return s, reason.New(reason.AppUnproved,
 				"too many apps of %s are waiting for a check; try again in a minute", app.Operator)
 		}
 		s, err = c.Check(ctx, app)
+		if err != nil {
+			return s, err
+		}
 	}
-	if err == nil && !s.Proved { // The problem may describe this operator's network, so only its admins see it.
+	if !s.Proved { // The problem may describe this operator's network, so only its admins see it.
 		return s, reason.New(reason.AppUnproved, "%s", app.Origin)
 	}
-	return s, err
+	return s, nil
 }
 
 func (c *Checker) exempt(ctx context.Context, app *apps.App) (bool, error) {
@@ -167,8 +173,11 @@ func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err erro
 		return s, nil
 	}
 	exempt, err := c.exempt(ctx, app)
-	if err != nil || !exempt {
+	if err != nil {
 		return s, err
+	}
+	if !exempt {
+		return s, nil
 	}
 	// A new name during an outage of the site must not undo its refusal.
 	s.Refused, err = store.Found(c.cfg.DB.QueryRowContext(ctx,
@@ -192,7 +201,8 @@ func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
 	until := sql.NullInt64{Valid: withdrawn}
 	due := now.Add(retryInterval)
 	if problem == "" {
-		until, due = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}, now.Add(checkInterval)
+		until = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}
+		due = now.Add(checkInterval)
 	}
 	_, err := c.cfg.DB.ExecContext(ctx,
 		`INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
@@ -212,13 +222,16 @@ func (c *Checker) Maintain(ctx context.Context) error {
 	due, err := store.Collect(ctx, c.cfg.DB, func(a *apps.App) []any { return []any{&a.ID, &a.Name} },
 		`SELECT id, name FROM (SELECT id, name, row_number() OVER (PARTITION BY operator ORDER BY due_at) AS place
 		FROM app_proofs WHERE due_at <= $1) AS due WHERE place <= $2`, c.cfg.Now().UnixMilli(), roundChecks)
+	if err != nil {
+		return err
+	}
 	failures := make([]error, len(due))
 	var checks sync.WaitGroup
 	for i, row := range due {
 		checks.Go(func() { failures[i] = c.renew(ctx, row.ID, row.Name) })
 	}
 	checks.Wait()
-	return errors.Join(append(failures, err)...)
+	return errors.Join(failures...)
 }
 
 // renew checks an app again, or deletes a result that has no further use. The operator's own apps are checked even
@@ -229,8 +242,12 @@ func (c *Checker) renew(ctx context.Context, id, name string) error {
 		return err
 	}
 	if !removed && app.Name == name {
-		if s, err := c.Check(ctx, app); err != nil || s.Proved || app.Operator == c.cfg.Ledger.Operator() {
+		s, err := c.Check(ctx, app)
+		if err != nil {
 			return err
+		}
+		if s.Proved || app.Operator == c.cfg.Ledger.Operator() {
+			return nil
 		}
 	}
 	c.accepted.Delete(id)

@@ -133,9 +133,12 @@ func fetch(ctx context.Context, web *http.Client, address string) (*File, error)
 func inspect(ctx context.Context, web *http.Client, app *apps.App) (problem string, withdrawn bool) {
 	var problems []string
 	for _, p := range Publications(app) {
-		if f, err := fetch(ctx, web, p.URL); err != nil {
+		f, err := fetch(ctx, web, p.URL)
+		if err != nil {
 			problems = append(problems, fmt.Sprintf("%s cannot be read: %.300s", p.URL, err.Error()))
-		} else if lack := f.lacks(p.File); lack != "" {
+			continue
+		}
+		if lack := f.lacks(p.File); lack != "" {
 			problems = append(problems, p.URL+" "+lack)
 			withdrawn = true
 		}
