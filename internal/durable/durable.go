@@ -30,30 +30,39 @@ func Write(name string, perm fs.FileMode, fill func(io.Writer) error) error {
 	if err != nil {
 		return fmt.Errorf("replacing %s: %w", name, err)
 	}
-	if err = fill(f); err == nil {
-		err = f.Sync()
+	if err := fillAndClose(f, fill); err != nil {
+		return fmt.Errorf("replacing %s: %w", name, errors.Join(err, os.Remove(tmp)))
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(tmp, name)
-	}
-	if err != nil {
+	if err := os.Rename(tmp, name); err != nil {
 		return fmt.Errorf("replacing %s: %w", name, errors.Join(err, os.Remove(tmp)))
 	}
 	return SyncDir(filepath.Dir(name))
+}
+
+// fillAndClose writes and syncs a file. It closes the file after a failure too.
+func fillAndClose(f *os.File, fill func(io.Writer) error) error {
+	if err := fill(f); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	if err := f.Sync(); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	return f.Close()
 }
 
 // WriteFileUnsynced is like WriteFile, but does not wait for the disk. Other processes see the whole file or none, but
 // a power cut may lose it. It suits many small files that can be written again.
 func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
 	tmp := name + ".tmp"
-	err := os.WriteFile(tmp, data, perm)
-	if err == nil {
-		err = os.Rename(tmp, name)
-	}
-	if err != nil {
+	if err := os.WriteFile(tmp, data, perm); err != nil {
 		_ = os.Remove(tmp) // A full disk may have left a partial file.
+		return err
 	}
-	return err
+	if err := os.Rename(tmp, name); err != nil {
+		_ = os.Remove(tmp) // The first error is the one to report.
+		return err
+	}
+	return nil
 }
 
 // Create writes and syncs a new file. If the file exists, the error wraps fs.ErrExist. A crash may leave the file
@@ -63,8 +72,11 @@ func Create(name string, data []byte, perm fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+	err = fillAndClose(f, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+	if err != nil {
 		return errors.Join(err, os.Remove(name))
 	}
 	return SyncDir(filepath.Dir(name))
@@ -79,5 +91,6 @@ func SyncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	err = d.Sync()
+	return errors.Join(err, d.Close())
 }

@@ -147,7 +147,7 @@ func Ask[T any](
 			var timeout <-chan time.Time
 			if asked < count {
 				node := (first + asked) % count
-				asked = asked + 1
+				asked++
 				r.open[node] = time.Now()
 				go func() {
 					v, err := ask(asking, node)

@@ -22,25 +22,35 @@ const claimTime = 10 * time.Minute
 // Find returns n different addresses of the form "127.0.0.1:PORT" that are currently free.
 func Find(n int) (addresses []string, err error) {
 	first, err := Range(n)
-	for port := first; err == nil && port < first+n; port++ {
+	if err != nil {
+		return nil, err
+	}
+	for port := first; port < first+n; port++ {
 		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
-	return addresses, err
+	return addresses, nil
 }
 
 // Range returns the first of n consecutive ports that are currently free on the loopback interface.
 func Range(n int) (first int, err error) {
 	for range 100 {
 		first = lowest + rand.IntN(end-lowest-n)
-		err = nil
-		for port := first; err == nil && port < first+n; port++ {
-			err = claim(port)
-		}
+		err = claimRange(first, n)
 		if err == nil {
 			return first, nil
 		}
 	}
 	return 0, fmt.Errorf("no %d free ports: %w", n, err)
+}
+
+// claimRange claims n consecutive ports, and stops at the first one that is not free.
+func claimRange(first, n int) error {
+	for port := first; port < first+n; port++ {
+		if err := claim(port); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // claim claims a port, and checks that it is free. The claim is an abstract socket, which has no file and belongs to

@@ -30,7 +30,8 @@ func Admit(p *share.Slots, w http.ResponseWriter, r *http.Request) (leave func()
 		c := http.NewResponseController(w)
 		now := time.Now()
 		// Net/http's connections always support deadlines.
-		_ = errors.Join(c.SetWriteDeadline(now.Add(grace)), c.SetReadDeadline(now.Add(2*grace)))
+		_ = c.SetWriteDeadline(now.Add(grace))
+		_ = c.SetReadDeadline(now.Add(2 * grace))
 	})
 	*r = *r.WithContext(ctx) // update in place, so that every holder of r sees ctx
 	switch {

@@ -77,7 +77,8 @@ func (p *Connections) victim(client string, each int) (*Connection, error) {
 
 // mostIdle returns the connection that has been idle for longest, or the first one if all are busy.
 func mostIdle(list []*Connection) *Connection {
-	best, since := list[0], list[0].idle.Load()
+	best := list[0]
+	since := list[0].idle.Load()
 	for _, c := range list[1:] {
 		if idle := c.idle.Load(); idle < since {
 			best = c

@@ -53,11 +53,10 @@ func ReplaceAll(fsys vfs.FS, files []File) error {
 		if !f.Given {
 			f.Data = bytes.Clone(f.Data)
 		}
-		err := writeSynced(fsys, tmp, f.Data)
-		if err == nil {
-			err = fsys.Rename(tmp, f.Name)
+		if err := writeSynced(fsys, tmp, f.Data); err != nil {
+			return fmt.Errorf("replacing %s: %w", f.Name, err)
 		}
-		if err != nil {
+		if err := fsys.Rename(tmp, f.Name); err != nil {
 			return fmt.Errorf("replacing %s: %w", f.Name, err)
 		}
 		if dir := path.Dir(f.Name); !slices.Contains(dirs, dir) {
@@ -91,7 +90,8 @@ func SyncDir(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	err = d.Sync()
+	return errors.Join(err, d.Close())
 }
 
 // MkdirAll creates a directory and its parents, and syncs each parent up to root.
