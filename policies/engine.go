@@ -53,8 +53,10 @@ func (e *Engine) Compile(digest ledger.Hash, text string) (ledger.Rule, error) {
 		return c.rule, c.err
 	}
 	p, err := Compile(text)
-	if c.err = err; err == nil {
-		c.rule = p // avoid storing a nil *Program in the interface
+	if err != nil {
+		c.err = err // The rule stays nil, which an interface with a nil *Program would not be.
+	} else {
+		c.rule = p
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -64,7 +66,8 @@ func (e *Engine) Compile(digest ledger.Hash, text string) (ledger.Rule, error) {
 
 func (e *Engine) keep(digest ledger.Hash, c compiled) {
 	if e.new == nil || len(e.new) >= cacheSize {
-		e.new, e.old = map[ledger.Hash]compiled{}, e.new
+		e.old = e.new
+		e.new = map[ledger.Hash]compiled{}
 	}
 	e.new[digest] = c
 }

@@ -184,7 +184,9 @@ func (m *machine) withKey(v, key starlark.Value) keyed {
 }
 
 func extreme(m *machine, a arguments) starlark.Value {
-	var x, key, fallback starlark.Value = a.positional, starlark.None, nil
+	var x starlark.Value = a.positional
+	var key starlark.Value = starlark.None
+	var fallback starlark.Value
 	if len(a.positional) == 1 {
 		x = a.positional[0]
 	}
@@ -195,7 +197,10 @@ func extreme(m *machine, a arguments) starlark.Value {
 		item := m.withKey(v, key)
 		if best.key == nil {
 			best = item
-		} else if order := m.compare(item.key, best.key, 0); order != 0 && (order > 0) == (a.function == "max") {
+			continue
+		}
+		order := m.compare(item.key, best.key, 0)
+		if order != 0 && (order > 0) == (a.function == "max") {
 			best = item
 		}
 	}
@@ -207,7 +212,8 @@ func extreme(m *machine, a arguments) starlark.Value {
 
 // sorted is a stable merge sort. It does not use Go's sort, whose number of comparisons may change between releases.
 func sorted(m *machine, a arguments) starlark.Value {
-	var x, key starlark.Value = nil, starlark.None
+	var x starlark.Value
+	var key starlark.Value = starlark.None
 	var reverse bool
 	a.unpack("x", &x, "key?", &key, "reverse?", &reverse)
 	elements := m.elements(x)
@@ -228,10 +234,10 @@ func sorted(m *machine, a arguments) starlark.Value {
 			for i, j, k := start, middle, start; k < end; k++ {
 				if i == middle || j < end && outOfOrder(items[i], items[j]) {
 					merged[k] = items[j]
-					j = j + 1
+					j++
 				} else {
 					merged[k] = items[i]
-					i = i + 1
+					i++
 				}
 			}
 		}
@@ -285,7 +291,8 @@ func fail(m *machine, a arguments) starlark.Value {
 
 // printLine does nothing on the ledger. In tests it formats on a meter of its own, so a call costs the same in both.
 func printLine(m *machine, a arguments) starlark.Value {
-	if values := a.all(); m.print != nil {
+	values := a.all() // The ledger checks the arguments too.
+	if m.print != nil {
 		line := append(sourceLines(m.thread.CallStack()), syntax.Position{})[0]
 		m.print(line, newMachine(contract.MaxQueryWork, maxCallMemory).words(values))
 	}

@@ -191,7 +191,8 @@ func (it *dictIterator) Next(key *starlark.Value) bool {
 	if len(it.rest) == 0 {
 		return false
 	}
-	*key, it.rest = it.rest[0].key, it.rest[1:]
+	*key = it.rest[0].key
+	it.rest = it.rest[1:]
 	return true
 }
 

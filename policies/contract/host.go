@@ -211,7 +211,7 @@ func (m *machine) scan(a arguments, prefix, after string, limit int, visit func(
 			return
 		}
 		after = batch[size-1].key
-		limit = limit - size
+		limit -= size
 	}
 }
 

@@ -145,8 +145,11 @@ func (m *machine) charge(units int) {
 		if m.host.Charge(uint64(units)) {
 			return
 		}
-	} else if m.work -= units; m.work >= 0 {
-		return
+	} else {
+		m.work -= units
+		if m.work >= 0 {
+			return
+		}
 	}
 	panic(abort{&failure{contract.ErrOutOfWork, "", sourceLines(m.thread.CallStack())}})
 }

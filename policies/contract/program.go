@@ -136,8 +136,8 @@ func (m *machine) pageOfKeys(prefix string, item starlark.Value, after string, l
 			items = append(items, v)
 		}
 		after = stored.key
-		scanned = scanned + 1
-		size = size + len(stored.data)
+		scanned++
+		size += len(stored.data)
 		return true
 	})
 	return starlark.NewList(items), next

@@ -137,16 +137,24 @@ func (r *rewriter) statement(s syntax.Stmt) []syntax.Stmt {
 	case *syntax.ExprStmt:
 		s.X = r.expr(s.X)
 	case *syntax.IfStmt:
-		s.Cond, s.True, s.False = r.expr(s.Cond), r.branch(s.If, s.True), r.branch(s.ElsePos, s.False)
+		s.Cond = r.expr(s.Cond)
+		s.True = r.branch(s.If, s.True)
+		s.False = r.branch(s.ElsePos, s.False)
 	case *syntax.ForStmt:
 		s.X = r.expr(s.X)
 		r.add(cost{work: builtinWork})
-		c := r.measure(func() { r.target(s.Vars); s.Body = r.block(s.Body) })
+		c := r.measure(func() {
+			r.target(s.Vars)
+			s.Body = r.block(s.Body)
+		})
 		s.Body = withToll(s.For, c, s.Body)
 	case *syntax.WhileStmt:
 		test := r.measure(func() { s.Cond = r.expr(s.Cond) })
 		r.add(test)
-		c := r.measure(func() { r.add(test); s.Body = r.block(s.Body) })
+		c := r.measure(func() {
+			r.add(test)
+			s.Body = r.block(s.Body)
+		})
 		s.Body = withToll(s.While, c, s.Body)
 	case *syntax.ReturnStmt:
 		s.Result = r.expr(s.Result)
@@ -226,7 +234,8 @@ func (r *rewriter) augmented(s *syntax.AssignStmt) (out []syntax.Stmt) {
 		place = func() syntax.Expr { return variable(lhs.Name) }
 	case *syntax.IndexExpr:
 		r.temporaries++
-		x, key := "$x"+strconv.Itoa(r.temporaries), "$k"+strconv.Itoa(r.temporaries)
+		x := "$x" + strconv.Itoa(r.temporaries)
+		key := "$k" + strconv.Itoa(r.temporaries)
 		assign(variable(x), lhs.X)
 		assign(variable(key), lhs.Y)
 		place = func() syntax.Expr {
@@ -283,7 +292,9 @@ func (r *rewriter) expr(e syntax.Expr) syntax.Expr {
 	case *syntax.Comprehension:
 		return r.comprehension(e)
 	case *syntax.CondExpr:
-		e.Cond, e.True, e.False = r.expr(e.Cond), r.expr(e.True), r.expr(e.False)
+		e.Cond = r.expr(e.Cond)
+		e.True = r.expr(e.True)
+		e.False = r.expr(e.False)
 	case *syntax.LambdaExpr:
 		c := r.function(e.Lambda, e.Params, func() { e.Body = r.expr(e.Body) })
 		e.Body = &syntax.BinaryExpr{X: toll(e.Lambda, c), OpPos: e.Lambda, Op: syntax.AND, Y: e.Body}
@@ -293,13 +304,15 @@ func (r *rewriter) expr(e syntax.Expr) syntax.Expr {
 			return callOf("$unary"+e.Op.String(), e.OpPos, e.X)
 		}
 	case *syntax.BinaryExpr:
-		e.X, e.Y = r.expr(e.X), r.expr(e.Y)
+		e.X = r.expr(e.X)
+		e.Y = r.expr(e.Y)
 		if e.Op != syntax.AND && e.Op != syntax.OR {
 			return callOf(operatorName(e.OpPos, e.Op), e.OpPos, e.X, e.Y)
 		}
 	case *syntax.IndexExpr:
 		r.add(cost{work: elementWork})
-		e.X, e.Y = r.expr(e.X), r.expr(e.Y)
+		e.X = r.expr(e.X)
+		e.Y = r.expr(e.Y)
 		if l, ok := e.Y.(*syntax.Literal); !ok || len(l.Raw) > bytesPerWork {
 			e.Y = callOf("$key", e.Lbrack, e.Y)
 		}
@@ -360,11 +373,15 @@ func (r *rewriter) call(e *syntax.CallExpr) {
 			r.add(cost{work: builtinWork})
 			r.expr(named.X)
 			named.Y = r.expr(named.Y)
-		} else if star, ok := arg.(*syntax.UnaryExpr); ok && star.Op == syntax.STAR {
+			continue
+		}
+		star, ok := arg.(*syntax.UnaryExpr)
+		switch {
+		case ok && star.Op == syntax.STAR:
 			star.X = callOf("$spread", star.OpPos, r.expr(star.X))
-		} else if ok && star.Op == syntax.STARSTAR {
+		case ok && star.Op == syntax.STARSTAR:
 			rejectf(star.OpPos, "** is not available; pass a dict")
-		} else {
+		default:
 			e.Args[i] = r.expr(arg)
 		}
 	}

@@ -125,7 +125,8 @@ func runTest(filename string, p program, fn *starlark.Function, room *int) TestR
 	p.print = func(line syntax.Position, text string) {
 		if *room > 0 {
 			text = fmt.Sprintf("%s: %s", position(filename, line), clip(text, *room))
-			t.result.Output, *room = append(t.result.Output, text), *room-len(text)
+			t.result.Output = append(t.result.Output, text)
+			*room -= len(text)
 		}
 	}
 	m := newMachine(contract.MaxQueryWork, maxQueryMemory)
@@ -133,7 +134,9 @@ func runTest(filename string, p program, fn *starlark.Function, room *int) TestR
 	if fn.NumParams() != 1 {
 		t.result.Failure = fmt.Sprintf("%s: a test takes one parameter: def %s(t)",
 			position(filename, fn.Position()), fn.Name())
-	} else if err := m.run(func() { m.call(fn, t.module()) }); err != nil {
+		return t.result
+	}
+	if err := m.run(func() { m.call(fn, t.module()) }); err != nil {
 		t.result.Failure = describe(filename, TestFile(filename), err)
 	}
 	return t.result
@@ -273,7 +276,8 @@ func (t *tester) refused(m *machine, a arguments) starlark.Value {
 func (t *tester) fails(m *machine, a arguments) starlark.Value {
 	var text string
 	a.shift("text", &text)
-	if name, err := t.attempt(m, a); err == nil {
+	name, err := t.attempt(m, a)
+	if err == nil {
 		m.failf("%s succeeded, want an error with %q", name, text)
 	} else if !strings.Contains(err.Error(), text) {
 		m.failf("%s: %v; want an error with %q", name, err, text)
@@ -288,8 +292,11 @@ func (t *tester) ask(m *machine, a arguments) (name string, result any, err erro
 	items := []any{}
 	for page := (contract.Page{Limit: 100}); ; {
 		out, err := t.ledger.Query(testedName, name, args, page)
-		if err != nil || !t.program.declaration.Query(name).Paged {
+		if err != nil {
 			return name, out.Result, err
+		}
+		if !t.program.declaration.Query(name).Paged {
+			return name, out.Result, nil
 		}
 		items = append(items, out.Result.([]any)...)
 		if out.Next == "" {

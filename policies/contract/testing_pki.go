@@ -79,7 +79,8 @@ func (t *tester) device(m *machine, a arguments) starlark.Value {
 	vendor := "vendor"
 	a.unpack("holder", &holder, "role?", &role, "scope?", &scope, "vendor?", &vendor, "activated_by?", &user)
 	d := t.ledger.NewDevice(vendor, holder)
-	d.User, t.devices[d.KeyID] = user, d
+	d.User = user
+	t.devices[d.KeyID] = d
 	if role != "" {
 		t.ledger.Appoint(testedName, d.KeyID, contract.Role{Name: role, Scope: scope, Organisation: holder})
 	}
