@@ -59,20 +59,18 @@ func (e *Evidence) Verify(
 func (e *Evidence) chooseStatus(p tlog.NoteVerifier, pub *Published,
 	more func(index uint64) (*VerifiedStatus, error)) (status *VerifiedStatus, err error) {
 	if len(e.Status) > 0 {
-		if status, err = Status(p, e.Status, pub.LogIndex); err == nil {
-			err = status.Describes(pub)
-		}
+		status, err = Status(p, e.Status, pub.LogIndex)
 		if err != nil {
+			return nil, err
+		}
+		if err := status.Describes(pub); err != nil {
 			return nil, err
 		}
 	}
 	if more == nil {
 		return status, nil
 	}
-	other, err := more(pub.LogIndex)
-	if err == nil {
-		err = other.Describes(pub)
-	}
+	other, err := statusFrom(more, pub)
 	switch code, _ := reason.CodeOf(err); {
 	case code == reason.IndexNotCovered && status != nil: // the certificate is newer than the other source
 		return status, nil
@@ -80,6 +78,18 @@ func (e *Evidence) chooseStatus(p tlog.NoteVerifier, pub *Published,
 		return status, err
 	case status == nil || other.Status == ledger.Revoked || status.Status != ledger.Revoked && other.newer(status):
 		return other, nil
+	}
+	return status, nil
+}
+
+// statusFrom asks a source for the status of a certificate, and checks that the answer describes it.
+func statusFrom(source func(index uint64) (*VerifiedStatus, error), pub *Published) (*VerifiedStatus, error) {
+	status, err := source(pub.LogIndex)
+	if err != nil {
+		return nil, err
+	}
+	if err := status.Describes(pub); err != nil {
+		return nil, err
 	}
 	return status, nil
 }

@@ -119,13 +119,14 @@ func (s *Snapshot) readConsistency(e *Epoch, body io.Reader) error {
 			e.Size, s.Size)
 	}
 	var count [1]byte
-	_, err := io.ReadFull(body, count[:])
-	path := make([]tlog.Hash, count[0])
-	for i := 0; i < len(path) && err == nil; i++ {
-		_, err = io.ReadFull(body, path[i][:])
-	}
-	if err != nil {
+	if _, err := io.ReadFull(body, count[:]); err != nil {
 		return badSnapshot(fmt.Errorf("reading the consistency proof: %w", err))
+	}
+	path := make([]tlog.Hash, count[0])
+	for i := range path {
+		if _, err := io.ReadFull(body, path[i][:]); err != nil {
+			return badSnapshot(fmt.Errorf("reading the consistency proof: %w", err))
+		}
 	}
 	if err := tlog.VerifyConsistency(path, s.Size, e.Size, s.Root, e.Root); err != nil {
 		return reason.New(reason.BadSnapshotFile, "the %d entries of %s do not continue the %d entries of %s: %v",
@@ -186,7 +187,8 @@ func (s *Snapshot) with(e *Epoch, receipt []byte, changed map[uint64]*ledger.Chu
 			}
 			next.Counts[c.Get(i)]++
 		}
-		next.chunks[n], hashes[n] = c, tlog.LeafHash(c[:])
+		next.chunks[n] = c
+		hashes[n] = tlog.LeafHash(c[:])
 	}
 	if n := slices.Index(next.chunks[len(s.chunks):], nil); n >= 0 {
 		return nil, reason.New(reason.BadSnapshotFile, "the new chunk %d is missing", len(s.chunks)+n)

@@ -160,7 +160,7 @@ func (p *Peers) verifyPeer(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 		return reason.New(reason.PeerCertificate, "the peer sent %d certificates", n)
 	}
 	cert := cs.PeerCertificates[0]
-	issuer := []byte(nil)
+	var issuer []byte
 	if n == 2 {
 		if bytes.Equal(cert.RawIssuer, cert.RawSubject) {
 			return reason.New(reason.PeerCertificate, "the peer sent another certificate after a self-issued one")

@@ -199,9 +199,10 @@ func (t *Trust) Portable(receipt []byte, with ...[]byte) []byte {
 	}
 	later := func(raw []byte) bool {
 		p, err := tlog.ParseProof(raw)
-		if err == nil {
-			_, err = t.file.Verify(p.Note)
+		if err != nil {
+			return true
 		}
+		_, err = t.file.Verify(p.Note)
 		return err != nil
 	}
 	if !later(receipt) && !slices.ContainsFunc(with, later) {
@@ -230,26 +231,30 @@ func (t *Trust) FollowReceipt(receipt []byte) *Trust {
 	if err != nil {
 		return t
 	}
-	if next, err := followEmbedded(t, extra); err == nil && next != nil {
-		return next.(*Trust)
+	next, newer, err := followEmbedded(t, extra)
+	if err != nil || !newer {
+		return t
 	}
-	return t
+	return next
 }
 
-// followEmbedded follows the member sets embedded in a receipt. It returns nil if p is not a *Trust or the receipt has
-// no newer set.
-func followEmbedded(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (tlog.NoteVerifier, error) {
+// followEmbedded follows the member sets embedded in a receipt. It reports false if p is not a *Trust or the receipt
+// has no newer set.
+func followEmbedded(p tlog.NoteVerifier, extra *ledger.ReceiptExtra) (next *Trust, newer bool, err error) {
 	t, ok := p.(*Trust)
 	if !ok || len(extra.MemberSets) == 0 {
-		return nil, nil
+		return nil, false, nil
 	}
 	way, err := extra.MemberChain()
 	if err != nil {
-		return nil, reason.New(reason.BadExtra, "%v", err)
+		return nil, false, reason.New(reason.BadExtra, "%v", err)
 	}
-	next, err := t.Follow(way)
-	if err != nil || !next.Supersedes(t) {
-		return nil, err // err is nil if the chain is valid but has nothing newer
+	next, err = t.Follow(way)
+	if err != nil {
+		return nil, false, err
 	}
-	return next, nil
+	if !next.Supersedes(t) {
+		return nil, false, nil
+	}
+	return next, true, nil
 }

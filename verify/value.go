@@ -61,6 +61,7 @@ func (s *VerifiedStatus) overwritten(c *ledger.StatusCause, w *ledger.WriteEntry
 		return reason.New(reason.CauseStatusMismatch, "entry %d replaces the value, but the status chunk says %s",
 			c.Index, s.Status)
 	}
-	s.Cause, s.Since = c, w.Time.Time()
+	s.Cause = c
+	s.Since = w.Time.Time()
 	return nil
 }

@@ -19,7 +19,6 @@
 package verify
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"time"
 
@@ -81,11 +80,11 @@ func Entry(p tlog.NoteVerifier, receipt, der []byte) (*tlog.Proof, *tlog.Verifie
 	if err != nil {
 		// Use the embedded member sets only after a failure, so that a bad chain cannot invalidate a receipt that
 		// verifies without it.
-		next, otherErr := followEmbedded(p, extra)
+		next, newer, otherErr := followEmbedded(p, extra)
 		if otherErr != nil {
 			return nil, nil, nil, otherErr
 		}
-		if next != nil {
+		if newer {
 			v, err = proof.Verify(next, tlog.LeafHash(entry))
 		}
 	}
@@ -193,10 +192,10 @@ func StatusOf(p tlog.NoteVerifier, status, receipt, der []byte) (*VerifiedStatus
 // statusAt verifies a status proof, and that it describes the entry at a position.
 func statusAt(p tlog.NoteVerifier, status []byte, entry ledger.EntryPosition) (*VerifiedStatus, error) {
 	s, err := Status(p, status, entry.Index)
-	if err == nil {
-		err = s.position.Covers(entry)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := s.position.Covers(entry); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -274,10 +273,13 @@ func (s *VerifiedStatus) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 		return reason.New(reason.BadCause, "the inclusion proof of entry %d is invalid", c.Index)
 	}
 	entry, err := ledger.ParseEntry(c.Entry)
-	if err == nil && entry.Write != nil {
+	if err != nil {
+		return reason.New(reason.BadCause, "entry %d is not an operation", c.Index)
+	}
+	if entry.Write != nil {
 		return s.overwritten(c, entry.Write)
 	}
-	if err != nil || entry.Op == nil {
+	if entry.Op == nil {
 		return reason.New(reason.BadCause, "entry %d is not an operation", c.Index)
 	}
 	if c.Index == s.LogIndex { // a rekey sets its own entry to good, which is not a change
@@ -299,7 +301,10 @@ func (s *VerifiedStatus) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 			return reason.New(reason.CauseStatusMismatch,
 				"entry %d sets the status to %s, but the status chunk says %s", c.Index, r.Status, s.Status)
 		}
-		s.Cause, s.Change, s.Since, s.By = c, change, entry.Op.Effects.Time.Time(), entry.Op.Effects.Authority
+		s.Cause = c
+		s.Change = change
+		s.Since = entry.Op.Effects.Time.Time()
+		s.By = entry.Op.Effects.Authority
 		return nil
 	}
 	return reason.New(reason.BadCause, "entry %d does not change the status of entry %d", c.Index, s.LogIndex)
@@ -314,7 +319,11 @@ func (s *VerifiedStatus) inAdvance(c *ledger.StatusCause, a *ledger.AdvanceStatu
 		return reason.New(reason.CauseStatusMismatch,
 			"entry %d sets the status to %s, but the status chunk says %s", c.Index, a.Action.Status(), s.Status)
 	}
-	s.Cause, s.Change, s.InAdvance, s.Since, s.By = c, a.Change(), true, e.Time.Time(), e.Authority
+	s.Cause = c
+	s.Change = a.Change()
+	s.InAdvance = true
+	s.Since = e.Time.Time()
+	s.By = e.Authority
 	return nil
 }
 
@@ -334,8 +343,11 @@ func (s *VerifiedStatus) bulkRevocation(c *ledger.StatusCause, op *ledger.OpEntr
 		return reason.New(reason.CauseStatusMismatch, "entry %d is a revocation, but the status chunk says %s",
 			c.Index, s.Status)
 	}
-	s.Cause, s.BulkRevocation, s.bulkRevocations, s.Since, s.By = c, revocation, op.Effects.BulkRevocations,
-		op.Effects.Time.Time(), op.Effects.Authority
+	s.Cause = c
+	s.BulkRevocation = revocation
+	s.bulkRevocations = op.Effects.BulkRevocations
+	s.Since = op.Effects.Time.Time()
+	s.By = op.Effects.Authority
 	return nil
 }
 
@@ -412,7 +424,10 @@ func Verdict(pub *Published, status *VerifiedStatus, der []byte, now time.Time, 
 	if status == nil {
 		return reason.New(reason.StatusNotChecked, "")
 	}
-	if err := cmp.Or(status.Describes(pub), status.CheckCause(&pub.Effects)); err != nil {
+	if err := status.Describes(pub); err != nil {
+		return err
+	}
+	if err := status.CheckCause(&pub.Effects); err != nil {
 		return err
 	}
 	switch status.Status {

@@ -23,7 +23,9 @@ func Summarise(a Approval, c *Consent) Summary {
 	const day = 24 * 60 * 60
 	s := Summary{AppOrigin: a.AppOrigin, AppName: a.AppName, BindingMessage: a.BindingMessage}
 	if c != nil {
-		s.Purpose, s.Claims, s.OfflineAccess = c.Purpose, c.Claims, slices.Contains(c.Scopes, ScopeOffline)
+		s.Purpose = c.Purpose
+		s.Claims = c.Claims
+		s.OfflineAccess = slices.Contains(c.Scopes, ScopeOffline)
 		s.ConsentDays = (c.Expires - c.IssuedAt + day - 1) / day
 	}
 	return s
