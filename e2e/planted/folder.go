@@ -9,7 +9,7 @@ var folderBugs = []bug{
 	{"offline-keys-on-node-disk", "init keeps offline keys off the node's disk", "programs/installation/create.go",
 		[]edit{{`OfflineDir+"/keys"`, `NodeDir+"/all"`}}, "e2e/folder", "TestTable/init_vendor/mounts"},
 	{"half-created-folder-stays", "a killed init can be repeated", "programs/installation/stage.go",
-		[]edit{{"err != nil || !waiting", "true || !waiting"}}, "e2e/folder", "TestTable/init_vendor/killed"},
+		[]edit{{"if !waiting {", "if true || !waiting {"}}, "e2e/folder", "TestTable/init_vendor/killed"},
 	{"node-sees-half-a-key", "a killed rotation leaves the node able to start", "programs/member/rotation.go",
 		[]edit{{`prefix, suffix = ".", ".tmp"`, `prefix, suffix = "", ".tmp"`}},
 		"e2e/folder", "TestTable/^rotate/killed/log.key"},

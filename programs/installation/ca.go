@@ -43,15 +43,20 @@ func (c *CA) Open(service bool) (err error) {
 		return errors.New("--chain needs the issuing CA's key; add --ca-key")
 	}
 	for _, name := range []*string{&c.RootKey, &c.CAKey} {
-		if err == nil && *name != "" && !keystore.IsURI(*name) {
-			*name, err = filepath.Abs(*name)
+		if *name == "" || keystore.IsURI(*name) {
+			continue
+		}
+		if *name, err = filepath.Abs(*name); err != nil {
+			return err
 		}
 	}
-	if err == nil && c.Chain != nil && c.CASigner == nil {
-		c.CASigner, err = keystore.Open(c.CAKey)
+	if c.Chain == nil {
+		return nil
 	}
-	if err != nil || c.Chain == nil {
-		return err
+	if c.CASigner == nil {
+		if c.CASigner, err = keystore.Open(c.CAKey); err != nil {
+			return err
+		}
 	}
 	return authority.CheckChain(c.Chain, c.CASigner.Public(), time.Now())
 }
@@ -81,26 +86,32 @@ func (c *CA) writeCA(cfg *operator.Config) (err error) {
 	chain := c.Chain
 	key := c.CASigner
 	if c.CopiesKey() {
-		cfg.CA.Key, err = CAKeyFile, ca.WriteKey(cfg.Path(CAKeyFile), key)
+		cfg.CA.Key = CAKeyFile
+		if err := ca.WriteKey(cfg.Path(CAKeyFile), key); err != nil {
+			return input.Usage(err)
+		}
 	} else if chain == nil {
-		chain, key, err = c.generate(cfg)
+		if chain, key, err = c.generate(cfg); err != nil {
+			return input.Usage(err)
+		}
 	}
-	if err == nil {
-		err = operator.CheckIssuer(cfg, chain, key, time.Now)
-	}
-	if err != nil {
+	if err := operator.CheckIssuer(cfg, chain, key, time.Now); err != nil {
 		return input.Usage(err)
 	}
-	return errors.Join(
-		bootstrap.ReplaceFile(cfg.Path(RootName), operator.EncodeChain(chain[len(chain)-1])),
-		bootstrap.ReplaceFile(cfg.Path(ChainFile), operator.EncodeChain(chain...)))
+	if err := bootstrap.ReplaceFile(cfg.Path(RootName), operator.EncodeChain(chain[len(chain)-1])); err != nil {
+		return err
+	}
+	return bootstrap.ReplaceFile(cfg.Path(ChainFile), operator.EncodeChain(chain...))
 }
 
 // generate returns the chain and the key of a new issuing CA below a new root. It writes the root's first CRL.
 func (c *CA) generate(cfg *operator.Config) ([]*x509.Certificate, crypto.Signer, error) {
-	rootKey, rootErr := operator.EnsureKey(cfg.Path(cmp.Or(c.RootKey, RootKey)))
+	rootKey, err := operator.EnsureKey(cfg.Path(cmp.Or(c.RootKey, RootKey)))
+	if err != nil {
+		return nil, nil, err
+	}
 	key, err := operator.EnsureKey(cfg.Path(cfg.CA.Key))
-	if err := cmp.Or(rootErr, err); err != nil {
+	if err != nil {
 		return nil, nil, err
 	}
 	named := func(kind string, key crypto.Signer, validity time.Duration) authority.CAConfig {
@@ -126,7 +137,11 @@ func (c *CA) generate(cfg *operator.Config) ([]*x509.Certificate, crypto.Signer,
 	if err != nil {
 		return nil, nil, err
 	}
-	return []*x509.Certificate{issuer, root}, key, errors.Join(
-		bootstrap.ReplaceFile(cfg.StatePath(operator.RootCRLName), operator.EncodeCRL(list)),
-		bootstrap.ReplaceFile(cfg.Path(RootCRL), operator.EncodeCRL(list)))
+	if err := bootstrap.ReplaceFile(cfg.StatePath(operator.RootCRLName), operator.EncodeCRL(list)); err != nil {
+		return nil, nil, err
+	}
+	if err := bootstrap.ReplaceFile(cfg.Path(RootCRL), operator.EncodeCRL(list)); err != nil {
+		return nil, nil, err
+	}
+	return []*x509.Certificate{issuer, root}, key, nil
 }

@@ -183,8 +183,11 @@ func ReadToRun(path string) (*Config, error) {
 		node, nodeErr = member.ReadConfig(path)
 		return node, nil
 	})
-	if err != nil || nodeErr == nil {
-		return c, err
+	if err != nil {
+		return nil, err
+	}
+	if nodeErr == nil {
+		return c, nil
 	}
 	c.Node = nil
 	c.nodeErr = nodeErr
@@ -215,8 +218,11 @@ func ReadForRestore(path string) (*Config, error) {
 // readWithUnregistered is like readConfig, but includes the unregistered service next to a node. That cannot start.
 func readWithUnregistered(path string, readNode func(string) (*member.Config, error)) (*Config, error) {
 	c, err := readConfig(path, readNode)
-	if err != nil || c.Service != nil {
-		return c, err
+	if err != nil {
+		return nil, err
+	}
+	if c.Service != nil {
+		return c, nil
 	}
 	f, err := ReadFile(path)
 	if err != nil {

@@ -130,7 +130,8 @@ func (c *CreateConfig) complete() error {
 		}
 		c.Host = cmp.Or(c.Host, "localhost")
 	}
-	c.DNS, c.Host = canonical(c.DNS), canonical(c.Host)
+	c.DNS = canonical(c.DNS)
+	c.Host = canonical(c.Host)
 	label, _, _ := strings.Cut(c.DNS, ".")
 	c.Organisation = cmp.Or(c.Organisation, label)
 	if c.Vendor {
@@ -141,14 +142,16 @@ func (c *CreateConfig) complete() error {
 }
 
 func (c *CreateConfig) check() error {
-	hostErr := c.Addresses.Check()
 	switch {
 	case slices.Contains(profile.PrivateSuffixes(), c.DNS):
 		return fmt.Errorf("nobody can own %s; give --dns a domain below it, such as corp.%[1]s. Your credentials can still grant every private name", c.DNS)
 	case !profile.ValidDNSName(c.DNS) || !validName(c.DNS) || len(c.DNS) > maxDomain:
 		return fmt.Errorf("--dns %q is not a domain of at most %d characters, such as corp.example", c.DNS, maxDomain)
-	case hostErr != nil:
-		return hostErr
+	}
+	if err := c.Addresses.Check(); err != nil {
+		return err
+	}
+	switch {
 	case !ledger.ValidName(c.Organisation):
 		return fmt.Errorf("%q cannot be the organisation's short name; give --org 1 to 32 lower-case letters, digits and hyphens", c.Organisation)
 	case !ledger.ValidName(c.Channel):
@@ -232,10 +235,13 @@ func (c *Created) createNode(dir string) error {
 	if err := os.RemoveAll(keys); err != nil {
 		return err
 	}
-	return errors.Join(
-		bootstrap.ReplaceFile(in(dir, GenesisFile), block),
-		bootstrap.ReplaceFile(in(dir, PolicyFile), bootstrap.FirstPolicy(channel.Set, now)),
-		bootstrap.InitData(in(dir, NodeDataDir), in(dir, NodeDataDir)+".new", block, false))
+	if err := bootstrap.ReplaceFile(in(dir, GenesisFile), block); err != nil {
+		return err
+	}
+	if err := bootstrap.ReplaceFile(in(dir, PolicyFile), bootstrap.FirstPolicy(channel.Set, now)); err != nil {
+		return err
+	}
+	return bootstrap.InitData(in(dir, NodeDataDir), in(dir, NodeDataDir)+".new", block, false)
 }
 
 // moveKey moves a key file, and writes its public key beside it, so that a program can tell which key it is.

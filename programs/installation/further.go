@@ -50,10 +50,11 @@ func (f *Further) ReadMain(ctx context.Context) error {
 		return input.Usage(fmt.Errorf("--main-node: %w", err))
 	}
 	now, err := main.Members().Membership(ctx, time.Hour, trustpolicy.CommandWait)
-	if err == nil {
-		f.MainSet = now.Set
-		f.MainID, err = main.Channel(ctx)
+	if err != nil {
+		return fmt.Errorf("verifying the main channel: %w", err)
 	}
+	f.MainSet = now.Set
+	f.MainID, err = main.Channel(ctx)
 	if err != nil {
 		return fmt.Errorf("verifying the main channel: %w", err)
 	}

@@ -73,19 +73,24 @@ func ChoosePort(port int, taken ...int) (int, error) {
 // daemon may get them from its service manager.
 func checkPorts(first int, taken []int) error {
 	for _, offset := range []int{nodePort, peerPort, httpPort, httpsPort, loginPort, adminPort, monitorPort} {
-		l, err := net.Listen("tcp", ":"+strconv.Itoa(first+offset))
-		if err == nil {
-			err = l.Close()
-		}
-		if slices.Contains(taken, first+offset) {
-			err = errors.New("the CA that is taken over has it")
-		}
-		if err != nil && !errors.Is(err, syscall.EACCES) {
+		if err := checkPort(first+offset, taken); err != nil && !errors.Is(err, syscall.EACCES) {
 			return input.Usage(fmt.Errorf("port %d is not free; choose the first of %d free ports with --port: %w",
 				first+offset, PortCount, err))
 		}
 	}
 	return nil
+}
+
+// checkPort checks that a port is not among the taken ones, and that this process can listen on it.
+func checkPort(port int, taken []int) error {
+	if slices.Contains(taken, port) {
+		return errors.New("the CA that is taken over has it")
+	}
+	l, err := net.Listen("tcp", ":"+strconv.Itoa(port))
+	if err != nil {
+		return err
+	}
+	return l.Close()
 }
 
 // Check checks that the host is a DNS name in lower case, or an IP address that others can dial.

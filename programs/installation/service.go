@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"time"
@@ -71,17 +70,23 @@ func (s *Staging) AddService(ctx context.Context, f *File, n NewService) (err er
 	if err := n.writeCA(&f.Config); err != nil {
 		return err
 	}
-	_, serviceKeyErr := operator.EnsureKey(f.Path(ServiceKeyFile))
-	_, adminKeyErr := operator.EnsureKey(f.Path(f.Admin.Key))
-	if err := errors.Join(serviceKeyErr, adminKeyErr, secrets.CreateFile(f.Path(SecretKeyFile))); err != nil {
+	if _, err := operator.EnsureKey(f.Path(ServiceKeyFile)); err != nil {
+		return err
+	}
+	if _, err := operator.EnsureKey(f.Path(f.Admin.Key)); err != nil {
+		return err
+	}
+	if err := secrets.CreateFile(f.Path(SecretKeyFile)); err != nil {
 		return err
 	}
 	admin, err := operator.AddFirstAdmin(ctx, &f.Config, time.Now)
-	if err == nil && f.Node == nil {
-		err = os.RemoveAll(f.Path(NodeDir))
-	}
 	if err != nil {
 		return err
+	}
+	if f.Node == nil {
+		if err := os.RemoveAll(f.Path(NodeDir)); err != nil {
+			return err
+		}
 	}
 	return admin.Write(f.Path(AdminFile))
 }

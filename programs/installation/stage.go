@@ -165,8 +165,11 @@ func unfinishedMoves(dir string) ([]string, error) {
 		}
 	}
 	waiting, err := disk.Exists(in(dir, stagedDir+"/"+moves[len(moves)-1]))
-	if err != nil || !waiting {
+	if err != nil {
 		return nil, err
+	}
+	if !waiting {
+		return nil, nil
 	}
 	return moves, nil
 }
@@ -189,8 +192,11 @@ func (s *Staging) protect() error {
 		}
 	}
 	exists, err := disk.Exists(in(s.target, OfflineDir))
-	if err != nil || !exists {
+	if err != nil {
 		return err
+	}
+	if !exists {
+		return nil
 	}
 	inside, err := filepath.Abs(in(s.target, OfflineDir+"/"+stagingName))
 	if err != nil {

@@ -54,7 +54,7 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 		return nil, err
 	}
 	service := *cfg.Service
-	dial := operator.Dialer(nil)
+	var dial operator.Dialer
 	if cfg.NodeURL != "" {
 		// The service reaches its node through memory, whatever the node's address, TLS, proxies and limits are.
 		pipes := newPipeListener(loopback + cfg.NodeURL[strings.LastIndex(cfg.NodeURL, ":"):])
@@ -114,7 +114,8 @@ func (i *Installation) Node(ctx context.Context) (*member.Member, error) {
 // WaitReady returns once the node serves clients and all checks of the service pass. With a service, it waits for the
 // node to be healthy, unless the node has stopped.
 func (i *Installation) WaitReady(ctx context.Context) error {
-	if _, err := i.Node(ctx); i.Service == nil {
+	_, err := i.Node(ctx)
+	if i.Service == nil { // A service goes on without its node, so only a lone node's failure counts.
 		return err
 	}
 	for i.node != nil && !i.node.ended.Load() && i.node.check(ctx) != nil {
@@ -176,7 +177,10 @@ func startNode(c *Config, w io.Writer, within *daemon.Daemon, local net.Listener
 	go func() { stopped <- n.run(ctx) }()
 	var once sync.Once
 	n.stop = func() (err error) {
-		once.Do(func() { cancel(); err = <-stopped })
+		once.Do(func() {
+			cancel()
+			err = <-stopped
+		})
 		return err
 	}
 	return n

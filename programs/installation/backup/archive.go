@@ -49,8 +49,11 @@ type digest struct{ hash.Hash }
 // copy copies an entry's content, and adds the entry to the digest.
 func (d digest) copy(w io.Writer, h *zip.FileHeader, r io.Reader) error {
 	n, err := io.Copy(io.MultiWriter(w, d), r)
+	if err != nil {
+		return err
+	}
 	fmt.Fprintf(d, "%q %o %d\n", h.Name, h.Mode(), n)
-	return err
+	return nil
 }
 
 func (d digest) String() string { return fmt.Sprintf("%x", d.Sum(nil)) }
@@ -80,7 +83,10 @@ func (w *writer) finish(m manifest) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(w.add(manifestEntry, 0o600, strings.NewReader(string(data))), w.zip.Close())
+	if err := w.add(manifestEntry, 0o600, strings.NewReader(string(data))); err != nil {
+		return err
+	}
+	return w.zip.Close()
 }
 
 // An archive is a backup whose names and contents have been checked.
@@ -137,7 +143,10 @@ func readArchive(r io.ReaderAt, size int64) (*archive, error) {
 	}
 	err = read(z.File[last], func(r io.Reader) error {
 		data, err := io.ReadAll(io.LimitReader(r, maxManifest)) // Only the end of an entry shows a wrong CRC.
-		return errors.Join(err, json.Unmarshal(data, &a.manifest))
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(data, &a.manifest)
 	})
 	switch {
 	case err != nil:
@@ -165,7 +174,7 @@ func checkEntries(entries []*zip.File, limit uint64) error {
 			return fmt.Errorf("%q is larger than the backup", f.Name)
 		}
 		seen[f.Name] = true
-		limit = limit - f.UncompressedSize64
+		limit -= f.UncompressedSize64
 	}
 	return nil
 }
@@ -173,10 +182,11 @@ func checkEntries(entries []*zip.File, limit uint64) error {
 // read calls use with an entry's content.
 func read(f *zip.File, use func(io.Reader) error) error {
 	r, err := f.Open()
-	if err == nil {
-		err = errors.Join(use(r), r.Close())
-	}
 	if err != nil {
+		return fmt.Errorf("%q: %w", f.Name, err)
+	}
+	err = use(r)
+	if err := errors.Join(err, r.Close()); err != nil {
 		return fmt.Errorf("%q: %w", f.Name, err)
 	}
 	return nil

@@ -125,10 +125,14 @@ func (b *backup) create(ctx context.Context) error {
 
 func (b *backup) write(ctx context.Context, w io.Writer) error {
 	b.out = newWriter(w)
-	for _, step := range []func(context.Context) error{b.addLog, b.addDatabase, b.addFiles} {
-		if err := step(ctx); err != nil {
-			return err
-		}
+	if err := b.addLog(ctx); err != nil {
+		return err
+	}
+	if err := b.addDatabase(ctx); err != nil {
+		return err
+	}
+	if err := b.addFiles(ctx); err != nil {
+		return err
 	}
 	m := identify(b.cfg)
 	m.Time = b.now.UTC()

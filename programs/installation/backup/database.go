@@ -177,7 +177,11 @@ func (r *restore) touch(path string) error {
 // setDatabaseAside renames the files of an SQLite database, so that it can still be opened under its new name.
 func (r *restore) setDatabaseAside(path string) error {
 	if !exists(path) {
-		return errors.Join(r.setAside(servicedb.Files(path)[1]), r.setAside(servicedb.Files(path)[2]))
+		files := servicedb.Files(path)
+		if err := r.setAside(files[1]); err != nil {
+			return err
+		}
+		return r.setAside(files[2])
 	}
 	if err := r.setAside(path); err != nil {
 		return err
@@ -198,8 +202,11 @@ func (r *restore) setDatabaseAside(path string) error {
 // result is zero if the file has no service.
 func SeenByService(ctx context.Context, config string) (node.Sighting, error) {
 	f, err := installation.ReadFile(config)
-	if err != nil || !f.HasService() {
+	if err != nil {
 		return node.Sighting{}, err
+	}
+	if !f.HasService() {
+		return node.Sighting{}, nil
 	}
 	return seenBy(ctx, &f.Config)
 }

@@ -58,7 +58,10 @@ func newFolder(config string, data []byte) (*folder, error) {
 		data := f.path(n.Data)
 		f.data = append(f.data, data, data+member.BackupSuffix, data+bootstrap.RecoveringSuffix)
 	}
-	return f, json.Unmarshal(data, &f.settings)
+	if err := json.Unmarshal(data, &f.settings); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 // path resolves a name in the configuration.
@@ -154,11 +157,14 @@ func (f *folder) list(ctx context.Context) (l listing, _ error) {
 		if os.IsPermission(err) {
 			return l, err
 		}
-		if err == nil && info.IsDir() && slices.Contains(walked, path) {
+		if err != nil {
+			continue // Most strings of a configuration name no file.
+		}
+		if info.IsDir() && slices.Contains(walked, path) {
 			l.outside = append(l.outside, path)
 		}
-		if err != nil || !info.Mode().IsRegular() || f.excludes(path) {
-			continue // Most strings of a configuration name no file.
+		if !info.Mode().IsRegular() || f.excludes(path) {
+			continue
 		}
 		l.inModule = l.inModule || keystore.Reference(path) != ""
 		if name, ok := within(f.cfg.Dir, path); ok && restorable(name) && !hasProgram(path) && !f.isOffline(path) {

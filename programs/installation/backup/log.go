@@ -79,11 +79,14 @@ func (r *restore) describeCopy(ctx context.Context, f *nodeFacts) error {
 	if err != nil {
 		return err
 	}
-	f.best, f.bestTime = FromBackup, s.Time()
+	f.best = FromBackup
+	f.bestTime = s.Time()
 	if s.From() == n.Data {
 		f.best = FromFolder
 	}
-	f.intact, f.outgrown, f.peerKnown = s.OwnIsComplete(), s.Outgrown(), f.peerKnown || s.HasPeerAddress(n.Member)
+	f.intact = s.OwnIsComplete()
+	f.outgrown = s.Outgrown()
+	f.peerKnown = f.peerKnown || s.HasPeerAddress(n.Member)
 	if set.ByName(n.Member) != nil {
 		f.members = len(set.Members)
 	}
@@ -91,17 +94,20 @@ func (r *restore) describeCopy(ctx context.Context, f *nodeFacts) error {
 		return nil
 	}
 	name, err := s.Newcomer(ctx, set)
+	if err != nil {
+		return err
+	}
 	switch {
 	case name != "":
 		f.doubt = name + " was about to join at the time of this copy"
 	case !n.KeysOpened():
 		f.doubt = "no peer was asked for new members, because the node's keys are in a module or an agent"
 	}
-	return err
+	return nil
 }
 
 // addPeers adds the members that the owner has named to the configuration.
-func (r *restore) addPeers(context.Context) error {
+func (r *restore) addPeers() error {
 	if len(r.Peers) == 0 || r.result.Step != Fetch {
 		return nil
 	}

@@ -109,15 +109,41 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	for _, step := range []func(context.Context) error{
-		r.addFiles, r.readConfig, r.stageDatabase, r.surveyLog, // These look.
-		r.agree,
-		r.begin, r.restoreDatabase, r.checkFiles, r.addPeers, r.restoreLog, // These act.
-	} {
-		if err := step(ctx); err != nil {
-			return nil, err
-		}
+
+	// These steps find out what is needed, and ask the owner.
+	if err := r.addFiles(); err != nil {
+		return nil, err
 	}
+	if err := r.readConfig(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.stageDatabase(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.surveyLog(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.agree(); err != nil {
+		return nil, err
+	}
+
+	// These steps carry out the plan.
+	if err := r.begin(); err != nil {
+		return nil, err
+	}
+	if err := r.restoreDatabase(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.checkFiles(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.addPeers(); err != nil {
+		return nil, err
+	}
+	if err := r.restoreLog(ctx); err != nil {
+		return nil, err
+	}
+
 	r.keep()
 	if err := r.removeTemporaryFiles(); err != nil {
 		return nil, err
@@ -128,13 +154,18 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 		r.Finish(&r.result)
 	}
 	if r.marked {
-		err = errors.Join(os.Remove(r.marker()), durable.SyncDir(r.dir))
+		if err := os.Remove(r.marker()); err != nil {
+			return &r.result, err
+		}
+		if err := durable.SyncDir(r.dir); err != nil {
+			return &r.result, err
+		}
 	}
-	return &r.result, err
+	return &r.result, nil
 }
 
 // agree makes the plan, and asks the owner. A missing governance key shows before the question.
-func (r *restore) agree(context.Context) (err error) {
+func (r *restore) agree() (err error) {
 	r.facts.backupTime = r.archive.Time
 	r.facts.replace = r.Replace || r.earlier == replacingDatabase
 	if r.result.Plan, err = decide(r.facts); err != nil {
@@ -174,7 +205,7 @@ func (r *restore) replacedPaths() (paths []string) {
 }
 
 // begin tells the service that it has been restored, so that its first CRL lacks no revocation.
-func (r *restore) begin(context.Context) error {
+func (r *restore) begin() error {
 	if r.cfg.Service == nil {
 		return nil
 	}
@@ -231,7 +262,7 @@ func (r *restore) mark(content string) error {
 }
 
 // addFiles adds the files that the folder lacks, because the later steps need the configuration and the keys.
-func (r *restore) addFiles(context.Context) error {
+func (r *restore) addFiles() error {
 	// Uniting has frozen the old ledger, so the owner could not repeat the revocations that a backup lacks.
 	uniting, err := disk.Exists(filepath.Join(r.dir, installation.UnitingFile))
 	if err != nil {
@@ -293,20 +324,21 @@ func (r *restore) addConfig() error {
 	var theirs *folder
 	err := read(r.archive.config, func(content io.Reader) error {
 		data, err := io.ReadAll(io.LimitReader(content, maxConfig))
-		if err == nil {
-			theirs, err = newFolder(r.Config, data)
+		if err != nil {
+			return err
 		}
+		theirs, err = newFolder(r.Config, data)
 		return err
 	})
 	if err != nil {
 		return reason.New(reason.BackupUnusable, "%s: %v", r.Backup, err)
 	}
 	if cfg := theirs.cfg; cfg.HasService() && !filepath.IsAbs(cfg.SQLite()) {
-		cfg.Database = r.Database
 		if !servicedb.IsPostgres(r.Database) {
 			return reason.New(reason.BackupUnusable,
 				"the backup's configuration names a database server; pass its postgres:// URL with --database")
 		}
+		cfg.Database = r.Database
 	}
 	for _, path := range theirs.data {
 		if name, ok := within(r.dir, path); !ok || !restorable(name) {

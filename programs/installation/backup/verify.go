@@ -75,8 +75,11 @@ func (b *backup) verify(ctx context.Context, path string) error {
 		return fmt.Errorf("reading %s back: %w", b.File, err)
 	}
 	cfg, err := b.checkFolder(ctx)
-	if err != nil || cfg.Node == nil {
+	if err != nil {
 		return err
+	}
+	if cfg.Node == nil {
+		return nil
 	}
 	entries, err := zip.NewReader(file, info.Size())
 	if err != nil {

@@ -162,7 +162,10 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(g.writeFolders(tmp, raw, now), SyncDirs(tmp)); err != nil {
+	if err := g.writeFolders(tmp, raw, now); err != nil {
+		return err
+	}
+	if err := SyncDirs(tmp); err != nil {
 		return err
 	}
 	if err := os.Rename(tmp, dir); err != nil {
@@ -189,8 +192,10 @@ func (g *genesisFile) writeFolders(dir string, genesis []byte, now time.Time) er
 			return fmt.Errorf("creating the folder of %s: %w", name, err)
 		}
 	}
-	return errors.Join(ReplaceFile(filepath.Join(dir, GenesisName), genesis),
-		ReplaceFile(filepath.Join(dir, PolicyName), policy))
+	if err := ReplaceFile(filepath.Join(dir, GenesisName), genesis); err != nil {
+		return err
+	}
+	return ReplaceFile(filepath.Join(dir, PolicyName), policy)
 }
 
 // build generates all keys, and returns the signed genesis block.
@@ -259,17 +264,22 @@ func (g *genesisFile) Keys(
 		if o.Admins < 1 || o.Admins > 16 {
 			return nil, nil, nil, fmt.Errorf("organisation %q: admins must be 1 to 16", o.Name)
 		}
-		// The keyMaker keeps its first error, which the end of this iteration checks.
-		k := &keyMaker{dir: from.of(o.Name)}
-		if err := os.MkdirAll(k.dir, 0o700); err != nil {
+		dir := from.of(o.Name)
+		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, nil, nil, err
 		}
 		for i := range o.Admins {
-			spki, _ := k.make(fmt.Sprintf("admin-%d.key", i+1), profile.P256)
+			spki, _, err := generateKey(dir, fmt.Sprintf("admin-%d.key", i+1), profile.P256)
+			if err != nil {
+				return nil, nil, nil, err
+			}
 			org.AdminKeys = append(org.AdminKeys, spki)
 		}
 		if org.Roles&ledger.RoleMember != 0 {
-			m, governance, blockKey := k.member(o.Name)
+			m, governance, blockKey, err := generateMember(dir, o.Name)
+			if err != nil {
+				return nil, nil, nil, err
+			}
 			f.Members = append(f.Members, m)
 			gov = append(gov, governance)
 			if block == nil {
@@ -278,14 +288,11 @@ func (g *genesisFile) Keys(
 		}
 		f.Organisations = append(f.Organisations, *org)
 		o.namespaces(f)
-		if err := o.lineKeys(f, k); err != nil {
+		if err := o.lineKeys(f, dir); err != nil {
 			return nil, nil, nil, err
 		}
-		if err := o.serviceKey(f, k, org.Roles); err != nil {
+		if err := o.serviceKey(f, dir, org.Roles); err != nil {
 			return nil, nil, nil, err
-		}
-		if k.err != nil {
-			return nil, nil, nil, k.err
 		}
 	}
 	if g.StandardContracts {
@@ -300,21 +307,27 @@ func (g *genesisFile) Keys(
 	return f, gov, block, nil
 }
 
-// member generates a member's seven keys.
-func (k *keyMaker) member(name string) (m ledger.GenesisMember, governance ledger.Signer, block ed25519.PrivateKey) {
+// generateMember generates a member's seven keys in dir.
+func generateMember(
+	dir, name string,
+) (m ledger.GenesisMember, governance ledger.Signer, block ed25519.PrivateKey, _ error) {
 	m = ledger.GenesisMember{Name: name, Keys: map[uint64][]byte{}}
 	for purpose, file := range MemberKeys {
-		var key crypto.Signer
-		m.Keys[purpose], key = k.make(file, MemberKeyKind(purpose))
-		switch {
-		case k.err != nil:
-		case purpose == ledger.KeyGovernance:
-			governance, k.err = ledger.NewSigner(key, m.Keys[purpose])
-		case purpose == ledger.KeyBlock:
+		spki, key, err := generateKey(dir, file, MemberKeyKind(purpose))
+		if err != nil {
+			return m, nil, nil, err
+		}
+		m.Keys[purpose] = spki
+		switch purpose {
+		case ledger.KeyGovernance:
+			if governance, err = ledger.NewSigner(key, spki); err != nil {
+				return m, nil, nil, err
+			}
+		case ledger.KeyBlock:
 			block = key.(ed25519.PrivateKey)
 		}
 	}
-	return m, governance, block
+	return m, governance, block, nil
 }
 
 // Record returns the arguments of the operation that registers the organisation. The caller adds the admin keys.
@@ -340,7 +353,8 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 		org.Profiles = append(org.Profiles, uint64(p.ID))
 	}
 	day, total := DefaultQuotas(org)
-	org.QuotaDay, org.QuotaTotal = *cmp.Or(o.QuotaDay, &day), *cmp.Or(o.QuotaTotal, &total)
+	org.QuotaDay = *cmp.Or(o.QuotaDay, &day)
+	org.QuotaTotal = *cmp.Or(o.QuotaTotal, &total)
 	return org, nil
 }
 
@@ -397,15 +411,15 @@ func PaddedPLMN(v string) string {
 	return mcc + ("0" + mnc)[len(mnc)-2:]
 }
 
-func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker) error {
+func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, dir string) error {
 	for i := range o.LineKeys {
 		name := "line.key"
 		if i > 0 {
 			name = fmt.Sprintf("line-%d.key", i+1)
 		}
-		spki, key := k.make(name, profile.P256)
-		if k.err != nil {
-			return k.err
+		spki, key, err := generateKey(dir, name, profile.P256)
+		if err != nil {
+			return err
 		}
 		s, err := ledger.NewSigner(key, spki)
 		if err != nil {
@@ -426,25 +440,18 @@ func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker) error {
 	return nil
 }
 
-// keyMaker generates the key files in one directory. After the first error, it does nothing.
-type keyMaker struct {
-	dir string
-	err error
-}
-
-func (k *keyMaker) make(name string, kind profile.KeyKind) (spki []byte, key crypto.Signer) {
-	if k.err != nil {
-		return nil, nil
+// generateKey generates a key, and writes it to the named file in dir.
+func generateKey(dir, name string, kind profile.KeyKind) (spki []byte, key crypto.Signer, err error) {
+	if key, err = ca.GenerateKey(kind, rand.Reader); err != nil {
+		return nil, nil, err
 	}
-	path := filepath.Join(k.dir, name)
-	if key, k.err = ca.GenerateKey(kind, rand.Reader); k.err == nil {
-		k.err = ca.WriteKey(path, key)
+	if err := ca.WriteKey(filepath.Join(dir, name), key); err != nil {
+		return nil, nil, err
 	}
-	if k.err != nil {
-		return nil, nil
+	if spki, err = ca.SPKI(key.Public()); err != nil {
+		return nil, nil, err
 	}
-	spki, k.err = ca.SPKI(key.Public())
-	return spki, key
+	return spki, key, nil
 }
 
 const (

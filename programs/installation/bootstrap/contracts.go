@@ -20,10 +20,10 @@ func genesisContracts(table []standard.Contract) (contracts []ledger.GenesisCont
 			return nil, fmt.Errorf("contract %s: %w", c.Name, err)
 		}
 		parameters, err := contract.EncodeValue(map[string]any{})
-		if err == nil {
-			_, err = contract.DecodeFields(parameters, code.Declaration().Parameters)
-		}
 		if err != nil {
+			return nil, fmt.Errorf("parameters of contract %s: %w", c.Name, err)
+		}
+		if _, err := contract.DecodeFields(parameters, code.Declaration().Parameters); err != nil {
 			return nil, fmt.Errorf("parameters of contract %s: %w", c.Name, err)
 		}
 		contracts = append(contracts, ledger.GenesisContract{

@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"io/fs"
 	"net"
 	"net/netip"
@@ -46,18 +45,22 @@ func writeMember(dir, name string, genesis, policy, config []byte) error {
 			return err
 		}
 	}
-	return errors.Join(
-		ReplaceFile(in(GenesisFile), genesis),
-		ReplaceFile(in(PolicyFile), policy),
-		InitData(in(NodeDataDir), in(NodeDataDir)+".new", genesis, false),
-		durable.WriteFile(in(ConfigName), config, 0o600))
+	if err := ReplaceFile(in(GenesisFile), genesis); err != nil {
+		return err
+	}
+	if err := ReplaceFile(in(PolicyFile), policy); err != nil {
+		return err
+	}
+	if err := InitData(in(NodeDataDir), in(NodeDataDir)+".new", genesis, false); err != nil {
+		return err
+	}
+	return durable.WriteFile(in(ConfigName), config, 0o600)
 }
 
 // memberConfig returns the configuration file of one of the first members. A member that clients reach from other
 // machines gets a monitor. The others may share a machine, so they do not.
 func (g *genesisFile) memberConfig(name string, channel ledger.Hash, addresses map[string]Addresses) []byte {
 	own := addresses[name]
-	peers := map[string]string{}
 	node := map[string]any{"member": name, "channel": hex.EncodeToString(channel[:]), "listen": "127.0.0.1:8440"}
 	file := map[string]any{"node": node}
 	if own.Client != "" {
@@ -67,10 +70,12 @@ func (g *genesisFile) memberConfig(name string, channel ledger.Hash, addresses m
 		}
 	}
 	if own.Peer != "" {
+		peers := map[string]string{}
 		for name, a := range addresses {
 			peers[name] = a.Peer
 		}
-		node["listen_peers"], node["peers"] = listenAddress(own.Peer), peers
+		node["listen_peers"] = listenAddress(own.Peer)
+		node["peers"] = peers
 	}
 	if g.MainNodes != nil {
 		node["main_nodes"] = g.MainNodes
@@ -99,8 +104,11 @@ func IsLoopback(address string) bool {
 // SyncDirs makes the entries of a directory and of all directories below it durable.
 func SyncDirs(root string) error {
 	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.IsDir() {
+		if err != nil {
 			return err
+		}
+		if !e.IsDir() {
+			return nil
 		}
 		return durable.SyncDir(path)
 	})

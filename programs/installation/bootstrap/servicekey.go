@@ -7,13 +7,13 @@ import (
 )
 
 // serviceKey generates service.key if the genesis file asks for it, and adds its registration to f.
-func (o *genesisOrg) serviceKey(f *ledger.GenesisConfig, k *keyMaker, roles uint64) error {
+func (o *genesisOrg) serviceKey(f *ledger.GenesisConfig, dir string, roles uint64) error {
 	if !o.ServiceKey {
 		return nil
 	}
-	spki, key := k.make("service.key", profile.P256)
-	if k.err != nil {
-		return k.err
+	spki, key, err := generateKey(dir, "service.key", profile.P256)
+	if err != nil {
+		return err
 	}
 	s, err := ledger.NewSigner(key, spki)
 	if err != nil {

@@ -58,8 +58,13 @@ func SoleGenesis(s Sole, now time.Time) ([]byte, error) {
 		org.SerialPrefixes = []string{s.SerialPrefix}
 		org.LineKeys = 1
 	}
-	g := genesisFile{Consortium: s.DNS, Channel: s.Channel, StandardContracts: true, Organisations: []genesisOrg{org}}
-	g.Private = s.Private
+	g := genesisFile{
+		Consortium:        s.DNS,
+		Channel:           s.Channel,
+		Private:           s.Private,
+		StandardContracts: true,
+		Organisations:     []genesisOrg{org},
+	}
 	if s.MainSet != nil {
 		g.Within(s.Main, s.MainSet)
 	}

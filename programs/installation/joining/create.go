@@ -8,7 +8,6 @@ package joining
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -118,7 +117,10 @@ type creation struct {
 // and validates every block. It never overwrites a file. If it fails or ctx ends, it leaves the folder as it was.
 func Create(ctx context.Context, cfg Config) (*Created, error) {
 	c := &creation{Config: cfg, ctx: ctx}
-	if err := cmp.Or(c.draft(), c.draftService()); err != nil {
+	if err := c.draft(); err != nil {
+		return nil, input.Usage(err)
+	}
+	if err := c.draftService(); err != nil {
 		return nil, input.Usage(err)
 	}
 	return c.create()
@@ -132,10 +134,21 @@ func (c *creation) create() (_ *Created, err error) {
 	}
 	defer func() { err = errors.Join(err, stage.Discard()) }()
 	c.staged = stage.Dir
-	for _, step := range []func() error{c.connect, c.checkName, c.review, c.generateKeys, c.write} {
-		if err := step(); err != nil {
-			return nil, err
-		}
+
+	if err := c.connect(); err != nil {
+		return nil, err
+	}
+	if err := c.checkName(); err != nil {
+		return nil, err
+	}
+	if err := c.review(); err != nil {
+		return nil, err
+	}
+	if err := c.generateKeys(); err != nil {
+		return nil, err
+	}
+	if err := c.write(); err != nil {
+		return nil, err
 	}
 	if err := c.addService(stage); err != nil {
 		return nil, err
@@ -170,7 +183,8 @@ func (c *creation) draft() (err error) {
 	if c.Application.Organisation, err = form.Record(); err != nil {
 		return err
 	}
-	if n, admins := form.AdminsNeeded, max(len(c.Admins), 1); n < 1 || n > uint64(admins) {
+	admins := max(len(c.Admins), 1)
+	if n := form.AdminsNeeded; n < 1 || n > uint64(admins) {
 		return fmt.Errorf("--admins-needed %d is out of range: use 1 to %d, or add an --admin", n, admins)
 	}
 	c.Application.Organisation.AdminKeys = c.Admins
@@ -350,14 +364,21 @@ func (c *creation) generateKeys() (err error) {
 			return err
 		}
 		c.governance.Signer, c.governance.SPKI, err = input.ReadSigner(in(c.staged, installation.GovernanceKey))
+		if err != nil {
+			return err
+		}
 	}
 	seat.Keys[ledger.KeyGovernance] = c.governance.SPKI
 	for purpose, file := range bootstrap.MemberKeys {
-		if purpose != ledger.KeyGovernance && err == nil {
-			seat.Keys[purpose], err = c.generate(installation.NodeKeysDir+"/"+file, bootstrap.MemberKeyKind(purpose))
+		if purpose == ledger.KeyGovernance {
+			continue
+		}
+		seat.Keys[purpose], err = c.generate(installation.NodeKeysDir+"/"+file, bootstrap.MemberKeyKind(purpose))
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // generate generates the key at a path of the layout, and returns its SubjectPublicKeyInfo.
@@ -397,8 +418,11 @@ func writeApplication(dir string, to client.Config, a *governance.Application) e
 	}
 	// A node's URL may have a password.
 	err = durable.WriteFile(in(dir, recordFile), append(data, '\n'), 0o600)
-	if err != nil || saved.Registered != "" {
+	if err != nil {
 		return err
+	}
+	if saved.Registered != "" {
+		return nil
 	}
 	return input.WriteNamed(in(dir, ApplicationFile), a.Encode())
 }

@@ -24,9 +24,12 @@ func (c *creation) furtherTerms(state records) ([]Term, error) {
 		channel = *r
 		return nil
 	})
-	switch {
-	case err != nil || channel.Main == nil && !c.Further.Given():
+	if err != nil {
 		return nil, err
+	}
+	switch {
+	case channel.Main == nil && !c.Further.Given():
+		return nil, nil
 	case channel.Main == nil:
 		return nil, input.Usage(errors.New("this ledger has no main channel; leave out --main-node and --main-policy"))
 	}
@@ -38,9 +41,12 @@ func (c *creation) furtherTerms(state records) ([]Term, error) {
 		return nil, err
 	}
 	calls, err := c.calls()
+	if err != nil {
+		return nil, err
+	}
 	text := fmt.Sprintf("%s/%s, member set %d of %s, as in your trust policy",
 		main.MainSet.Consortium, main.MainName, main.MainSet.Number, strings.Join(main.MainSet.Names(), ", "))
-	return append([]Term{{Kind: "main channel", Text: text}}, calls...), err
+	return append([]Term{{Kind: "main channel", Text: text}}, calls...), nil
 }
 
 // checkMain fails unless a channel accepts proofs from the current members of the applicant's own main channel. The

@@ -230,8 +230,11 @@ func withID(given []Key, file string, ids ...ledger.Hash) ([]Key, error) {
 		return found, nil
 	}
 	present, err := disk.Exists(file)
-	if err != nil || !present {
+	if err != nil {
 		return nil, err
+	}
+	if !present {
+		return nil, nil
 	}
 	signer, spki, err := input.ReadSigner(file)
 	if err != nil {
@@ -246,7 +249,8 @@ func (c *creation) draftFromOrigin(keys []Key) error {
 	form := c.Organisation
 	need := c.origin.inventory.Publications
 	day, total := bootstrap.DefaultQuotas(&org)
-	org.QuotaDay, org.QuotaTotal = *cmp.Or(form.QuotaDay, new(day+need)), *cmp.Or(form.QuotaTotal, new(total+need))
+	org.QuotaDay = *cmp.Or(form.QuotaDay, new(day+need))
+	org.QuotaTotal = *cmp.Or(form.QuotaTotal, new(total+need))
 	if min(org.QuotaDay, org.QuotaTotal) < need {
 		return fmt.Errorf("uniting itself publishes up to %d certificates in one day; raise the quota", need)
 	}
@@ -295,6 +299,9 @@ func (c *creation) checkCollisions() error {
 		return nil
 	}
 	granted, err := c.client.Registry().Namespaces(c.ctx)
+	if err != nil {
+		return err
+	}
 	for _, n := range granted {
 		for _, own := range a.Namespaces {
 			if n.Ended == 0 && n.Type == own.Type && ledger.Overlap(n.Type, n.Value, own.Value) {
@@ -302,7 +309,7 @@ func (c *creation) checkCollisions() error {
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // sameAdmins reports whether the same keys can sign for two organisations.

@@ -75,8 +75,11 @@ type Status struct {
 // Exists reports whether dir is a folder that [Create] has made. It fails if it cannot tell.
 func Exists(dir string) (bool, error) {
 	half, err := installation.HalfCreated(dir)
-	if err != nil || half {
+	if err != nil {
 		return false, err
+	}
+	if half {
+		return false, nil
 	}
 	_, err = os.Stat(in(dir, recordFile))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
@@ -89,8 +92,11 @@ func Exists(dir string) (bool, error) {
 // have moved elsewhere. A founder's folder has a root certificate and no application.
 func Moved(dir string) (bool, error) {
 	half, err := installation.HalfCreated(dir)
-	if err != nil || half {
+	if err != nil {
 		return false, err
+	}
+	if half {
+		return false, nil
 	}
 	names, err := disk.Children(dir)
 	if err != nil {
@@ -159,14 +165,16 @@ func (r *resumption) open() error {
 		return err
 	}
 	var saved folderRecord
-	err = input.StrictJSON(data, &saved)
+	if err := input.StrictJSON(data, &saved); err != nil {
+		return input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
 	if saved.Registered != "" {
 		r.Application = &governance.Application{Name: saved.Registered}
-	} else if err == nil {
+	} else {
 		r.Application, err = governance.ParseApplication([]byte(saved.Application))
-	}
-	if err != nil {
-		return input.Usage(fmt.Errorf("%s: %w", path, err))
+		if err != nil {
+			return input.Usage(fmt.Errorf("%s: %w", path, err))
+		}
 	}
 	if r.United, err = disk.Exists(in(r.Dir, ArchivePolicy)); err != nil {
 		return err
@@ -249,14 +257,20 @@ func (r *resumption) findProposal() error {
 			r.Proposal = p
 		}
 	})
-	if err != nil || r.Proposal != nil {
+	if err != nil {
 		return err
+	}
+	if r.Proposal != nil {
+		return nil
 	}
 	seen := 0
 	for p, err := range governance.Proposals(r.ctx, r.client, 0, true) {
-		seen++
-		if err != nil || seen > recentProposals {
+		if err != nil {
 			return err
+		}
+		seen++
+		if seen > recentProposals {
+			break
 		}
 		if has(p) {
 			r.Proposal = p
@@ -330,12 +344,18 @@ func (r *resumption) isProposedBy(o wire.Operation) bool {
 func (r *resumption) acceptDecisions() error {
 	path := in(r.Dir, installation.ConfigName)
 	file, err := installation.ReadFile(path)
-	if err != nil || file.Node == nil || file.Node.AcceptedDecision == nil { // Such a node accepts every decision.
+	if err != nil {
 		return err
 	}
+	if file.Node == nil || file.Node.AcceptedDecision == nil { // Such a node accepts every decision.
+		return nil
+	}
 	decisions, last, err := decisionsAfter(r.ctx, r.client, *file.Node.AcceptedDecision)
-	if err != nil || len(decisions) == 0 || len(decisions) == 1 && r.hasSigned(last) {
+	if err != nil {
 		return err
+	}
+	if len(decisions) == 0 || len(decisions) == 1 && r.hasSigned(last) {
+		return nil
 	}
 	if err := r.Accept(decisions); err != nil {
 		return err
@@ -377,15 +397,24 @@ func (r *resumption) renew() error {
 	if !addsSecondMember(a.Seat, r.Members) {
 		a.Seat.Delay = nil
 	}
-	path := cmp.Or(r.Signer, in(r.Dir, installation.GovernanceKey))
-	key, spki, err := input.ReadSigner(path)
-	if err == nil && !bytes.Equal(spki, a.Seat.Keys[ledger.KeyGovernance]) {
-		err = errors.New("this is another key")
-	}
+	key, err := readKnownSigner(cmp.Or(r.Signer, in(r.Dir, installation.GovernanceKey)),
+		a.Seat.Keys[ledger.KeyGovernance])
 	if err != nil {
 		return input.Usage(fmt.Errorf("a new application needs the governance key of %s; give it with --signer: %w",
 			a.Name, err))
 	}
 	r.Stage = Renewed
 	return a.Sign(r.basis, key)
+}
+
+// readKnownSigner opens a private key, and checks that its SubjectPublicKeyInfo is want.
+func readKnownSigner(path string, want []byte) (ledger.Signer, error) {
+	key, spki, err := input.ReadSigner(path)
+	if err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(spki, want) {
+		return nil, errors.New("this is another key")
+	}
+	return key, nil
 }

@@ -35,8 +35,11 @@ func (c *creation) draftService() (err error) {
 		s.Port = c.Seat.Port
 	} else {
 		s.Port, err = installation.ChoosePort(s.Port)
+		if err != nil {
+			return err
+		}
 	}
-	return errors.Join(err, s.Check())
+	return s.Check()
 }
 
 // addService adds the service, if there is one, to the staged folder and to c.File.
@@ -45,7 +48,8 @@ func (c *creation) addService(stage *installation.Staging) (err error) {
 		return nil
 	}
 	s := c.Service.Addresses.Service()
-	s.Organisation, s.LegalName = c.Application.Name, c.Organisation.LegalName
+	s.Organisation = c.Application.Name
+	s.LegalName = c.Organisation.LegalName
 	s.CA = c.Service.CA
 	s.Nodes = c.Ledger.Nodes
 	var owner ledger.OrgID // The applicant has no id yet.
@@ -86,11 +90,14 @@ func (s *Status) RegisterService(
 	}
 	path := in(dir, installation.ConfigName)
 	f, err := installation.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !f.Unregistered() {
+	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
+	}
+	if !f.Unregistered() {
+		return false, nil
 	}
 	signers, err := admins()
 	if err != nil {

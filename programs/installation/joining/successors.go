@@ -108,8 +108,11 @@ func (u *uniter) locate(file string) (string, error) {
 // keyIDOf returns the id of the public key beside a key file, or zero if there is none. It needs no passphrase.
 func keyIDOf(file string) (ledger.Hash, error) {
 	present, err := disk.Exists(publicFile(file))
-	if err != nil || !present {
+	if err != nil {
 		return ledger.Hash{}, err
+	}
+	if !present {
+		return ledger.Hash{}, nil
 	}
 	spki, err := input.ReadPublic(publicFile(file))
 	if err != nil {

@@ -44,12 +44,30 @@ type survey struct {
 // termsOf returns what a newcomer inherits from a ledger's state.
 func termsOf(ctx context.Context, state records) ([]Term, error) {
 	s := &survey{ctx: ctx, state: state, names: map[string]string{}}
-	for _, list := range []func() error{s.channel, s.organisations, s.namespaces, s.rules, s.contracts, s.proposals} {
-		if err := list(); err != nil {
-			return nil, fmt.Errorf("reading the ledger's state: %w", err)
-		}
+	if err := s.collect(); err != nil {
+		return nil, fmt.Errorf("reading the ledger's state: %w", err)
 	}
 	return s.terms, nil
+}
+
+// collect adds the terms of every kind to s.terms.
+func (s *survey) collect() error {
+	if err := s.channel(); err != nil {
+		return err
+	}
+	if err := s.organisations(); err != nil {
+		return err
+	}
+	if err := s.namespaces(); err != nil {
+		return err
+	}
+	if err := s.rules(); err != nil {
+		return err
+	}
+	if err := s.contracts(); err != nil {
+		return err
+	}
+	return s.proposals()
 }
 
 func (s *survey) add(kind, format string, args ...any) {
@@ -63,14 +81,14 @@ func (s *survey) lookups() describe.Names {
 // each decodes every record of a kind and passes it to visit.
 func each[T any](s *survey, kind record.Kind, visit func(key []byte, value *T) error) error {
 	for rec, err := range s.state.Records(s.ctx, kind, nil, nil) {
-		value := new(T)
-		if err == nil {
-			err = ledger.Decode(rec.Value, value)
-		}
-		if err == nil {
-			err = visit(rec.Key, value)
-		}
 		if err != nil {
+			return err
+		}
+		value := new(T)
+		if err := ledger.Decode(rec.Value, value); err != nil {
+			return err
+		}
+		if err := visit(rec.Key, value); err != nil {
 			return err
 		}
 	}
@@ -121,12 +139,15 @@ func (s *survey) rules() error {
 	seen := map[ledger.RuleScope]bool{} // The newest rule of a scope comes first.
 	return each(s, record.KindRule, func(key []byte, r *record.Rule) error {
 		scope, _, err := record.ParseRuleKey(key)
-		if err == nil && !seen[scope] && r.Text != "" {
+		if err != nil {
+			return err
+		}
+		if !seen[scope] && r.Text != "" {
 			text := "for " + describe.RuleScope(scope, s.lookups())
 			s.terms = append(s.terms, Term{Kind: "rule", Text: text, Source: r.Text})
 		}
 		seen[scope] = true
-		return err
+		return nil
 	})
 }
 
@@ -200,7 +221,10 @@ func decisionsAfter(ctx context.Context, c *client.Client, seen uint64) (terms [
 		return nil, 0, fmt.Errorf("reading the log from index %d: %w", seen, err)
 	}
 	s := &survey{ctx: ctx, state: c, names: map[string]string{}}
-	if err := cmp.Or(s.organisations(), s.namespaces()); err != nil {
+	if err := s.organisations(); err != nil {
+		return nil, 0, err
+	}
+	if err := s.namespaces(); err != nil {
 		return nil, 0, err
 	}
 	last = seen

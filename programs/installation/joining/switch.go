@@ -369,8 +369,11 @@ func (l *leftList) sync() error {
 // renameIfPresent renames a file within one mount, unless an earlier run has done so.
 func renameIfPresent(from, to string) error {
 	present, err := disk.Exists(from)
-	if err != nil || !present {
+	if err != nil {
 		return err
+	}
+	if !present {
+		return nil
 	}
 	return disk.Rename(from, to)
 }
@@ -378,8 +381,11 @@ func renameIfPresent(from, to string) error {
 // remove durably deletes a file or a directory, unless an earlier run has done so.
 func remove(name string) error {
 	present, err := disk.Exists(name)
-	if err != nil || !present {
+	if err != nil {
 		return err
+	}
+	if !present {
+		return nil
 	}
 	if err := os.RemoveAll(name); err != nil {
 		return err

@@ -298,12 +298,18 @@ func (u *uniter) checkRequest() error {
 // StartedAlone reports whether dir is a folder for [Unite] that has not finished uniting.
 func StartedAlone(dir string) (bool, error) {
 	begun, err := disk.Exists(in(dir, installation.UnitingFile))
-	if err != nil || begun {
-		return begun, err
+	if err != nil {
+		return false, err
+	}
+	if begun {
+		return true, nil
 	}
 	joined, err := Exists(dir)
-	if err != nil || joined {
+	if err != nil {
 		return false, err
+	}
+	if joined {
+		return false, nil
 	}
 	return disk.Exists(in(dir, installation.ConfigName))
 }

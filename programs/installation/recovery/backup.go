@@ -75,9 +75,13 @@ func writeBackup(ctx context.Context, s *source, write writeFile) error {
 	if err := copyEntries(ctx, s, cp, write); err != nil {
 		return err
 	}
-	return errors.Join(write(path.Join(layout.Log(0), layout.Checkpoint), s.note),
-		write(certifiedFile, ledger.Encode(s.certified)),
-		copyFiles(s.files, keptFiles, write))
+	if err := write(path.Join(layout.Log(0), layout.Checkpoint), s.note); err != nil {
+		return err
+	}
+	if err := write(certifiedFile, ledger.Encode(s.certified)); err != nil {
+		return err
+	}
+	return copyFiles(s.files, keptFiles, write)
 }
 
 // copyEntries copies the entries below a checkpoint, and checks that they have its root.
@@ -133,10 +137,10 @@ func copyFiles(from fs.FS, patterns []string, write writeFile) error {
 			if errors.Is(err, fs.ErrNotExist) || path.Ext(name) == layout.Temporary {
 				continue // The running node is replacing or removing it.
 			}
-			if err == nil {
-				err = write(name, data)
-			}
 			if err != nil {
+				return err
+			}
+			if err := write(name, data); err != nil {
 				return err
 			}
 		}
@@ -148,9 +152,10 @@ func copyFiles(from fs.FS, patterns []string, write writeFile) error {
 func writeArchive(archive *zip.Writer, dir string) writeFile {
 	return func(name string, data []byte) error {
 		f, err := archive.Create(path.Join(dir, name))
-		if err == nil {
-			_, err = f.Write(data)
+		if err != nil {
+			return err
 		}
+		_, err = f.Write(data)
 		return err
 	}
 }
@@ -165,6 +170,9 @@ func writeInto(dir string) writeFile {
 		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 			return err
 		}
-		return errors.Join(durable.WriteFile(name, data, 0o600), durable.SyncDir(dir))
+		if err := durable.WriteFile(name, data, 0o600); err != nil {
+			return err
+		}
+		return durable.SyncDir(dir)
 	}
 }

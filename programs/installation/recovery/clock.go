@@ -54,7 +54,10 @@ func ResetClock(ctx context.Context, c Channel, governance ledger.Signer, now ti
 		return nil, err
 	}
 	previous, err := s.install("clock-reset", now)
-	return &ClockReset{Entries: plan.Size, Log: plan.Log, Misdated: misdated, Previous: previous}, err
+	if err != nil {
+		return nil, err
+	}
+	return &ClockReset{Entries: plan.Size, Log: plan.Log, Misdated: misdated, Previous: previous}, nil
 }
 
 // checkReset checks that a key may reset the clock, and that there is a need. It returns the time of the newest block
@@ -78,8 +81,8 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 	}
 	latest := s.best.Plan(0).Time
 	raw, _ := readFile(s.own.files, layout.Signer, cosign.MaxFile) // Without it, the block's time counts.
-	if m, err := cosign.Parse(raw, s.channel.ID, set.Origin, set.Policy(0).Witnesses[0].Key); err == nil &&
-		m.Last() != nil {
+	m, err := cosign.Parse(raw, s.channel.ID, set.Origin, set.Policy(0).Witnesses[0].Key)
+	if err == nil && m.Last() != nil {
 		latest = max(latest, ledger.Millis(m.Last().Time*1000))
 	}
 	misdated = latest.Time().UTC()
@@ -122,15 +125,18 @@ func resetOf(p *ledger.Plan, tx *ledger.Parsed) (*ledger.ClockReset, error) {
 
 // removeMisdatedResponders removes the OCSP responder certificates that a CA has signed after now. The node would
 // otherwise refuse their replacements, which expire sooner.
-func removeMisdatedResponders(data string, now time.Time) (err error) {
+func removeMisdatedResponders(data string, now time.Time) error {
 	files := os.DirFS(data)
 	names, _ := fs.Glob(files, layout.Delegations+"/*") // The pattern is valid.
 	for _, name := range names {
 		raw, _ := readFile(files, name, layout.MaxDelegation) // The node ignores a damaged file.
-		if _, cert, bad := layout.ParseDelegation(name, raw); bad == nil &&
-			cert.NotBefore.Add(responders.Backdate).After(now) {
-			err = errors.Join(err, os.Remove(filepath.Join(data, name)))
+		_, cert, err := layout.ParseDelegation(name, raw)
+		if err != nil || !cert.NotBefore.Add(responders.Backdate).After(now) {
+			continue
+		}
+		if err := os.Remove(filepath.Join(data, name)); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -34,20 +34,23 @@ const (
 func (s *Survey) Newcomer(ctx context.Context, set *ledger.MemberSet) (string, error) {
 	then := s.best.Plan(0).Time
 	for rec, err := range s.best.Records(ctx, record.KindAdmission, nil, nil) {
-		var a record.Admission
-		if err == nil {
-			err = ledger.Decode(rec.Value, &a)
+		if err != nil {
+			return "", err
 		}
-		if err != nil || a.StateAt(then) == record.AdmissionPending {
-			return a.Name, err
+		var a record.Admission
+		if err := ledger.Decode(rec.Value, &a); err != nil {
+			return "", err
+		}
+		if a.StateAt(then) == record.AdmissionPending {
+			return a.Name, nil
 		}
 	}
 	for rec, err := range s.best.Records(ctx, record.KindProposal, nil, nil) {
-		var p record.Proposal
-		if err == nil {
-			err = ledger.Decode(rec.Value, &p)
-		}
 		if err != nil {
+			return "", err
+		}
+		var p record.Proposal
+		if err := ledger.Decode(rec.Value, &p); err != nil {
 			return "", err
 		}
 		if !p.State.Live() || p.State == ledger.ProposalOpen && p.Expires <= then {
@@ -75,8 +78,11 @@ func (c *Channel) LookAround(ctx context.Context, policies, urls []string) error
 		}
 	}
 	atNodes, err := c.askNodes(ctx, urls)
+	if err != nil {
+		return err
+	}
 	c.Seen = append(c.Seen, inPolicies, atNodes)
-	return err
+	return nil
 }
 
 // askNodes returns the newest member set with valid signatures that the nodes at some URLs have. It ignores a node of
@@ -132,10 +138,12 @@ func healthAt(ctx context.Context, address string) (h wire.Health) {
 		return h
 	}
 	req.Close = true // Nothing would use the connection again.
-	if resp, err := outbound.Named().Do(req); err == nil {
-		defer resp.Body.Close()
-		_ = json.NewDecoder(io.LimitReader(resp.Body, maxHealth)).Decode(&h) // Another program may have the port.
+	resp, err := outbound.Named().Do(req)
+	if err != nil {
+		return h
 	}
+	defer resp.Body.Close()
+	_ = json.NewDecoder(io.LimitReader(resp.Body, maxHealth)).Decode(&h) // Another program may have the port.
 	return h
 }
 

@@ -77,7 +77,9 @@ func (s *Survey) checkLog(p *ledger.Plan) error {
 	if s.outgrown != nil {
 		return s.outgrown
 	}
-	if first, last := p.Start.Log+ledger.ContinuationGap, p.Start.Log+maxLogGap; p.Log < first || p.Log > last {
+	first := p.Start.Log + ledger.ContinuationGap
+	last := p.Start.Log + maxLogGap
+	if p.Log < first || p.Log > last {
 		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d",
 			p.Log, first, last)
 	}
@@ -130,10 +132,10 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 			len(f.Signers)-missing, len(f.Signers))
 	}
 	tx, err := f.Transaction()
-	if err == nil {
-		err = s.best.CheckApproval(tx)
-	}
 	if err != nil {
+		return "", reason.New(reason.BadApproval, "%v", err)
+	}
+	if err := s.best.CheckApproval(tx); err != nil {
 		return "", reason.New(reason.BadApproval, "%v", err)
 	}
 	reset, err := resetOf(f.Plan(), tx)
@@ -165,12 +167,16 @@ func (s *Survey) install(event string, now time.Time) (previous string, err erro
 	if err := disk.CheckReplaceable(c.Data); err != nil {
 		return "", err
 	}
-	err = s.best.Close()
+	if err := s.best.Close(); err != nil {
+		return "", err
+	}
 	if i := slices.IndexFunc(s.sources, func(x *source) bool { return x.name == c.OwnBackup }); i >= 0 {
-		err = errors.Join(err, copyFiles(s.sources[i].files, keptFiles, writeInto(c.scratch())))
+		if err := copyFiles(s.sources[i].files, keptFiles, writeInto(c.scratch())); err != nil {
+			return "", err
+		}
 	}
 	kept := slices.Concat(keptFiles, []string{layout.Statements + "/*"}) // The node submits its statements again.
-	if err := errors.Join(err, copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
+	if err := copyFiles(s.own.files, kept, writeInto(c.scratch())); err != nil {
 		return "", err
 	}
 	if !now.IsZero() {
@@ -180,12 +186,12 @@ func (s *Survey) install(event string, now time.Time) (previous string, err erro
 	}
 	s.building = false // Until the swap is settled, the scratch directory shows how far it has come.
 	previous, err = c.swap(event)
-	if err == nil {
-		return previous, nil
+	if err != nil {
+		unsettled := c.settleSwap()
+		s.building = unsettled == nil
+		return "", errors.Join(err, unsettled)
 	}
-	unsettled := c.settleSwap()
-	s.building = unsettled == nil
-	return "", errors.Join(err, unsettled)
+	return previous, nil
 }
 
 // AsideMark is part of every name that AsideName returns.

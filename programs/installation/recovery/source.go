@@ -72,11 +72,12 @@ func (c Channel) openSource(ctx context.Context, name string) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := channelIn(&archive.Reader, name, c.Name)
-	if _, absent := fs.Stat(archive, ConfigEntry); absent == nil && name != c.OwnBackup {
+	if _, err := fs.Stat(archive, ConfigEntry); err == nil && name != c.OwnBackup {
 		err = reason.New(reason.BadCopy, "%s is a backup with its owner's private keys, which nobody else may have; its owner restores it with quorate restore, and shares only the file from quorate node continue export",
 			name)
+		return nil, errors.Join(err, archive.Close())
 	}
+	s, err := channelIn(&archive.Reader, name, c.Name)
 	if err != nil {
 		return nil, errors.Join(err, archive.Close())
 	}
@@ -131,10 +132,10 @@ func channelIn(archive *zip.Reader, name, channel string) (*source, error) {
 		return nil, reason.New(reason.BadCopy, "%s has no checkpoint of channel %s", name, channel)
 	}
 	raw, err := readFile(files, certifiedFile, layout.MaxOpened)
-	if err == nil {
-		err = ledger.Decode(raw, &s.certified)
-	}
 	if err != nil {
+		return nil, reason.New(reason.BadCopy, "%s: %v", name, err)
+	}
+	if err := ledger.Decode(raw, &s.certified); err != nil {
 		return nil, reason.New(reason.BadCopy, "%s: %v", name, err)
 	}
 	return s, nil
@@ -244,10 +245,13 @@ func readFile(files fs.FS, name string, limit int64) ([]byte, error) {
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, limit+1))
-	if err == nil && int64(len(data)) > limit {
-		err = fmt.Errorf("%s has more than %d bytes", name, limit)
+	if err != nil {
+		return data, err
 	}
-	return data, err
+	if int64(len(data)) > limit {
+		return data, fmt.Errorf("%s has more than %d bytes", name, limit)
+	}
+	return data, nil
 }
 
 // bundleFiles reads the entry bundles of a tilestore, which a node may be appending to.
@@ -267,10 +271,10 @@ func (b bundleFiles) ReadTile(t tlog.Tile) ([]byte, error) {
 		}
 	}
 	data, err := readFile(b.files, bundleFile(t), tilestore.MaxFile)
-	if err == nil {
-		data, err = tilestore.Decompress(data)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if data, err = tilestore.Decompress(data); err != nil {
 		return nil, err
 	}
 	return firstEntries(data, t.Width)

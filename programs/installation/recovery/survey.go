@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,10 +106,16 @@ func (s *Survey) Outgrown() error { return s.outgrown }
 // through a restore, which asks its owner what no copy can show.
 func (s *Survey) CheckSeveralMembers() error {
 	set, err := s.best.Members()
-	if err != nil || len(set.Members) > 1 {
+	if err != nil {
 		return err
 	}
-	return cmp.Or(s.outgrown, error(reason.New(reason.StaleCopy, "%s has only the member %s; if that is still so, it runs quorate restore, and otherwise pass a newer copy", s.from, set.Members[0].Name)))
+	if len(set.Members) > 1 {
+		return nil
+	}
+	if s.outgrown != nil {
+		return s.outgrown
+	}
+	return reason.New(reason.StaleCopy, "%s has only the member %s; if that is still so, it runs quorate restore, and otherwise pass a newer copy", s.from, set.Members[0].Name)
 }
 
 // HasPeerAddress reports whether a source has stored the peer address of a member other than the named one.
@@ -121,8 +126,11 @@ func (s *Survey) HasPeerAddress(own string) bool {
 // lookForLaterSets finds the result of Outgrown.
 func (s *Survey) lookForLaterSets(ctx context.Context) error {
 	set, err := s.best.Members()
-	if err != nil || len(set.Members) > 1 {
+	if err != nil {
 		return err
+	}
+	if len(set.Members) > 1 {
+		return nil
 	}
 	seen := s.channel.Seen
 	if c := s.channel.config; c != nil {
@@ -204,8 +212,8 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 
 func (s *Survey) add(x *source) {
 	cp := checkpointOf(x.note)
-	s.sources, s.Sources = append(s.sources, x),
-		append(s.Sources, SourceReport{Source: x.name, Log: cp.Log(), Entries: cp.Size})
+	s.sources = append(s.sources, x)
+	s.Sources = append(s.Sources, SourceReport{Source: x.name, Log: cp.Log(), Entries: cp.Size})
 }
 
 // Close removes the scratch directory and releases the sources.
@@ -233,9 +241,12 @@ func (s *Survey) rebuildBest(ctx context.Context) error {
 	reasons := []string{"no source has a valid copy of channel " + s.channel.Name}
 	for _, x := range candidates {
 		r, err := s.channel.rebuild(ctx, x)
-		if err == nil || !isSourceFault(ctx, err) {
+		if err == nil {
 			s.best = r
 			s.from = x.name
+			return nil
+		}
+		if !isSourceFault(ctx, err) {
 			return err
 		}
 		s.Sources[slices.Index(s.sources, x)].Ignored = err.Error()

@@ -33,8 +33,11 @@ func (c Channel) swap(event string) (previous string, _ error) {
 // otherwise take the node's log for lost. The scratch directory proves that no node has run with the new data.
 func (c Channel) settleSwap() error {
 	begun, err := disk.Exists(c.swapped())
-	if err != nil || !begun {
+	if err != nil {
 		return err
+	}
+	if !begun {
+		return nil
 	}
 	unused, err := disk.Exists(c.scratch())
 	if err != nil {

@@ -2,7 +2,6 @@ package uniting
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -32,36 +31,43 @@ func (m *copier) activate(ctx context.Context) error {
 				return nil
 			}
 			previous = device
-			a, err := m.activationOf(ctx, device)
-			if a != nil {
+			a, ok, err := m.activationOf(ctx, device)
+			if err != nil {
+				return err
+			}
+			if ok {
 				add(a)
 			}
-			return err
+			return nil
 		})
 	}
 	return inParts(ctx, ledger.OperationsFor(len(m.Admins))/2, produce, m.sendActivations)
 }
 
-// activationOf returns the activation of a device, or nil if it has none that can be copied and still has an effect.
-func (m *copier) activationOf(ctx context.Context, device []byte) (*activation, error) {
+// activationOf returns the activation of a device. ok is false if it has none that can be copied and still has an
+// effect.
+func (m *copier) activationOf(ctx context.Context, device []byte) (_ *activation, ok bool, _ error) {
 	get := record.GetterOf(ctx, m.Old)
 	var d record.Device
-	_, err := get.Into(record.KindDevice, device, &d)
-	p, readErr := record.ReadPublication(get, d.LogIndex)
-	if err := cmp.Or(err, readErr); err != nil {
-		return nil, err
+	if _, err := get.Into(record.KindDevice, device, &d); err != nil {
+		return nil, false, err
+	}
+	p, err := record.ReadPublication(get, d.LogIndex)
+	if err != nil {
+		return nil, false, err
 	}
 	k, err := readKey(get, p.Key)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	a := k.Activation
 	if a == nil || a.By != m.From || a.Status == ledger.Revoked && a.Authority < ledger.ByHolder {
-		return nil, nil
+		return nil, false, nil
 	}
+
 	name, err := m.describe(ctx, p)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	what := fmt.Sprintf("the %s activation that goes with %s", a.Status, name)
 	i := slices.IndexFunc(k.Certificates, func(c record.CertificateInfo) bool {
@@ -72,14 +78,18 @@ func (m *copier) activationOf(ctx context.Context, device []byte) (*activation, 
 		if a.Status != ledger.Good { // The loss of a good one follows from the loss of the device.
 			m.left(what, "the new ledger has no valid certificate of the device; repeat the status if it gets one")
 		}
-		return nil, nil
+		return nil, false, nil
 	}
+
 	publication, err := m.Old.Entry(ctx, k.Certificates[i].LogIndex)
-	entry, readErr := m.Old.Entry(ctx, a.LogIndex)
-	if err := cmp.Or(err, readErr); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, false, err
 	}
-	return &activation{*a, what, ledger.PublishedIn(publication), ledger.Sum(entry)}, nil
+	entry, err := m.Old.Entry(ctx, a.LogIndex)
+	if err != nil {
+		return nil, false, err
+	}
+	return &activation{*a, what, ledger.PublishedIn(publication), ledger.Sum(entry)}, true, nil
 }
 
 func (m *copier) sendActivations(ctx context.Context, activations []*activation) error {

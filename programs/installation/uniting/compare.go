@@ -33,8 +33,11 @@ func Compare(ctx context.Context, cfg Config) error {
 	slices.Sort(there.entries)
 	return cfg.publications(ctx, func(p *record.Publication, before ledger.Status) error {
 		id, err := cfg.idThere(ctx, p)
-		if err != nil || cfg.expired(p) {
+		if err != nil {
 			return err
+		}
+		if cfg.expired(p) {
+			return nil
 		}
 		after := there.get(id)
 		if after == before || before == ledger.Revoked && after == ledger.NoStatus {
@@ -47,8 +50,11 @@ func Compare(ctx context.Context, cfg Config) error {
 		case after == ledger.NoStatus:
 			// The owner may have revoked it during uniting, before it arrived.
 			a, err := record.ReadAdvance(record.GetterOf(ctx, cfg.New), cfg.To, ledger.ScopeCertificate, id)
-			if err != nil || a.Status != nil && a.Status.Status == ledger.Revoked {
+			if err != nil {
 				return err
+			}
+			if a.Status != nil && a.Status.Status == ledger.Revoked {
+				return nil
 			}
 			cfg.Left(name, fmt.Sprintf("it was %s, and the new ledger does not have it", before))
 		case after < before:
@@ -67,8 +73,11 @@ func (cfg *Config) idThere(ctx context.Context, p *record.Publication) (ledger.H
 		return p.TBS, nil
 	}
 	k, err := readKey(record.GetterOf(ctx, cfg.Old), p.Key)
-	if err != nil || k.Certificates[len(k.Certificates)-1].LogIndex != p.LogIndex {
+	if err != nil {
 		return ledger.Hash{}, err
+	}
+	if k.Certificates[len(k.Certificates)-1].LogIndex != p.LogIndex {
+		return ledger.Hash{}, nil
 	}
 	device, err := cfg.foreignDevice(ctx, p.LogIndex)
 	if err != nil {
@@ -80,12 +89,15 @@ func (cfg *Config) idThere(ctx context.Context, p *record.Publication) (ledger.H
 // describe names a publication of the old ledger for its owner.
 func (cfg *Config) describe(ctx context.Context, p *record.Publication) (string, error) {
 	entry, args, err := readOperation(ctx, cfg.Old, p.LogIndex)
+	if err != nil {
+		return "", err
+	}
 	if device, ok := args.(*ledger.Foreign); ok {
 		return "the device " + device.Name(), nil
 	}
 	publication := ledger.PublicationOf(args)
 	if publication == nil {
-		return "", cmp.Or(err, record.ErrBadRecord)
+		return "", record.ErrBadRecord
 	}
 	cert, err := publication.Parse()
 	if err != nil {

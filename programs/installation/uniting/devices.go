@@ -1,7 +1,6 @@
 package uniting
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -36,10 +35,10 @@ type copier struct {
 func Devices(ctx context.Context, cfg Config) error {
 	m := &copier{Config: cfg, caCertificates: map[ledger.Hash][]byte{}, refused: map[ledger.Hash]bool{}}
 	head, err := cfg.Old.Head(ctx)
-	m.size = head.Size
 	if err != nil {
 		return err
 	}
+	m.size = head.Size
 	if m.old, err = readRegistry(ctx, cfg.Old, cfg.From); err != nil {
 		return err
 	}
@@ -51,18 +50,18 @@ func Devices(ctx context.Context, cfg Config) error {
 		return err
 	}
 	m.endedCAs = m.old.endedCAs(m.Now())
-	for _, step := range []struct {
-		name string
-		run  func(context.Context) error
-	}{
-		{"registering the CAs", m.registerCAs},
-		{"publishing the lots", m.publishLots},
-		{"publishing the foreign devices", m.publishForeign},
-		{"activating the devices", m.activate},
-	} {
-		if err := step.run(ctx); err != nil {
-			return fmt.Errorf("%s: %w", step.name, err)
-		}
+
+	if err := m.registerCAs(ctx); err != nil {
+		return fmt.Errorf("registering the CAs: %w", err)
+	}
+	if err := m.publishLots(ctx); err != nil {
+		return fmt.Errorf("publishing the lots: %w", err)
+	}
+	if err := m.publishForeign(ctx); err != nil {
+		return fmt.Errorf("publishing the foreign devices: %w", err)
+	}
+	if err := m.activate(ctx); err != nil {
+		return fmt.Errorf("activating the devices: %w", err)
 	}
 	return nil
 }
@@ -103,9 +102,12 @@ func (m *copier) namespaces(ids []ledger.OrgID) (translated []ledger.OrgID) {
 func (m *copier) registerCAs(ctx context.Context) error {
 	for id, ca := range m.old.cas {
 		_, args, err := readOperation(ctx, m.Old, ca.LogIndex)
+		if err != nil {
+			return fmt.Errorf("reading the registration of %s: %w", caName(ca), err)
+		}
 		op, ok := args.(*ledger.CA)
 		if !ok {
-			return fmt.Errorf("reading the registration of %s: %w", caName(ca), cmp.Or(err, record.ErrBadRecord))
+			return fmt.Errorf("reading the registration of %s: %w", caName(ca), record.ErrBadRecord)
 		}
 		m.caCertificates[id] = op.Certificate
 		// The service has registered its own CAs. Every other one is sent in each run, whatever the node reports.
@@ -116,7 +118,9 @@ func (m *copier) registerCAs(ctx context.Context) error {
 		if key == nil {
 			return reason.New(reason.NotAuthorised, "%s must sign again; give its key with --signer", caName(ca))
 		}
-		op.Owner, op.Alg, op.Namespaces = m.To, key.Alg(), m.namespaces(op.Namespaces)
+		op.Owner = m.To
+		op.Alg = key.Alg()
+		op.Namespaces = m.namespaces(op.Namespaces)
 		if op.Possession, err = key.SignCOSE(ledger.CAMessage(m.To, op.Certificate)); err != nil {
 			return fmt.Errorf("signing with the key of %s: %w", caName(ca), err)
 		}
@@ -141,12 +145,19 @@ func (m *copier) registerSuccessor(ctx context.Context, old ledger.Hash, terms l
 		return nil, err
 	}
 	if m.there.keys[key.KeyID()] == nil {
-		terms.Owner, terms.SPKI, terms.Alg, terms.Namespaces = m.To, spki, key.Alg(), m.namespaces(terms.Namespaces)
+		terms.Owner = m.To
+		terms.SPKI = spki
+		terms.Alg = key.Alg()
+		terms.Namespaces = m.namespaces(terms.Namespaces)
 		if terms.Possession, err = key.SignCOSE(ledger.PossessionMessage(m.To, spki)); err != nil {
 			return nil, err
 		}
-		if ok, err := m.register(ctx, fmt.Sprintf("the line key %x", old), ledger.OpLineKey, terms); !ok {
+		accepted, err := m.register(ctx, fmt.Sprintf("the line key %x", old), ledger.OpLineKey, terms)
+		if err != nil {
 			return nil, err
+		}
+		if !accepted {
+			return nil, nil
 		}
 	}
 	return &lineKey{key, spki}, nil
@@ -158,9 +169,12 @@ const foreignPerTransaction = 128
 // foreignDevice returns the operation that publishes a foreign device of the old ledger on the new one.
 func (cfg *Config) foreignDevice(ctx context.Context, index uint64) (*ledger.Foreign, error) {
 	_, args, err := readOperation(ctx, cfg.Old, index)
+	if err != nil {
+		return nil, err
+	}
 	device, ok := args.(*ledger.Foreign)
 	if !ok {
-		return nil, cmp.Or(err, record.ErrBadRecord)
+		return nil, record.ErrBadRecord
 	}
 	device.Operator = cfg.To
 	return device, nil
@@ -189,10 +203,11 @@ func (m *copier) publishForeign(ctx context.Context) error {
 				return nil
 			}
 			device, err := m.foreignDevice(ctx, p.LogIndex)
-			if err == nil {
-				add(foreign{device, status})
+			if err != nil {
+				return err
 			}
-			return err
+			add(foreign{device, status})
+			return nil
 		})
 	}
 	return inParts(ctx, foreignPerTransaction, produce, func(ctx context.Context, devices []foreign) error {
@@ -246,6 +261,9 @@ func (m *copier) apply(ctx context.Context, changes []change, signers ...ledger.
 		bodies[i] = c.body
 	}
 	codes, err := m.operate(ctx, bodies, ledger.EachAlone, signers...)
+	if err != nil {
+		return err
+	}
 	for i, code := range codes {
 		// The activation was refused because of what the node had reported, so its status has found no target.
 		if code == reason.NotActivated && i > 0 && codes[i-1] == reason.LifecycleChanged {
@@ -255,5 +273,5 @@ func (m *copier) apply(ctx context.Context, changes []change, signers ...ledger.
 			m.left(changes[i].what, refusedWith(code))
 		}
 	}
-	return err
+	return nil
 }

@@ -1,7 +1,6 @@
 package uniting
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509/pkix"
 	"encoding/asn1"
@@ -25,17 +24,17 @@ func list(ctx context.Context, r record.Reader, kind record.Kind, after []byte, 
 	for seen := perListing; seen == perListing; {
 		seen = 0
 		for rec, err := range r.Records(ctx, kind, nil, after) {
-			if err == nil {
-				err = ctx.Err()
-			}
-			if err == nil {
-				err = visit(rec)
-			}
 			if err != nil {
 				return err
 			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := visit(rec); err != nil {
+				return err
+			}
 			after = rec.Key
-			seen = seen + 1
+			seen++
 			if seen == perListing {
 				break
 			}
@@ -131,10 +130,10 @@ func (c *cursor) operation(ctx context.Context, index uint64) (*ledger.OpEntry, 
 	if number := index / tlog.TileWidth; c.entries == nil || number != c.number {
 		tile, _ := tlog.TileAt(tlog.EntriesLevel, number, c.size)
 		raw, err := c.log.Tile(ctx, tile)
-		if err == nil {
-			c.entries, err = tlog.SplitBundle(raw)
-		}
 		if err != nil {
+			return nil, nil, fmt.Errorf("reading log entry %d: %w", index, err)
+		}
+		if c.entries, err = tlog.SplitBundle(raw); err != nil {
 			return nil, nil, fmt.Errorf("reading log entry %d: %w", index, err)
 		}
 		c.number = number
@@ -157,28 +156,43 @@ func readRegistry(ctx context.Context, r record.Reader, org ledger.OrgID) (*regi
 		namespaces: map[ledger.OrgID]*record.GrantedNamespace{},
 	}
 	found, err := record.GetterOf(ctx, r).Into(record.KindOrg, org[:], &reg.org)
-	if err == nil && !found {
-		err = reason.New(reason.UnknownOrganisation, "%s", org)
+	if err != nil {
+		return nil, err
 	}
-	return reg, cmp.Or(err,
-		scan(ctx, r, record.KindRegistry, nil, func(_ []byte, k *record.RegisteredKey) error {
-			if k.Owner == org && (k.Line != nil || k.Role == record.KeyRoleCA) {
-				reg.keys[ledger.Sum(k.SPKI)] = k
-			}
-			return nil
-		}),
-		scan(ctx, r, record.KindCA, nil, func(id []byte, ca *record.CA) error {
-			if ca.Owner == org && len(id) == len(ledger.Hash{}) {
-				reg.cas[ledger.Hash(id)] = ca
-			}
-			return nil
-		}),
-		scan(ctx, r, record.KindNamespace, nil, func(id []byte, n *record.GrantedNamespace) error {
-			if n.Owner == org && n.Ended == 0 && len(id) == len(ledger.OrgID{}) {
-				reg.namespaces[ledger.OrgID(id)] = n
-			}
-			return nil
-		}))
+	if !found {
+		return nil, reason.New(reason.UnknownOrganisation, "%s", org)
+	}
+
+	err = scan(ctx, r, record.KindRegistry, nil, func(_ []byte, k *record.RegisteredKey) error {
+		if k.Owner == org && (k.Line != nil || k.Role == record.KeyRoleCA) {
+			reg.keys[ledger.Sum(k.SPKI)] = k
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	err = scan(ctx, r, record.KindCA, nil, func(id []byte, ca *record.CA) error {
+		if ca.Owner == org && len(id) == len(ledger.Hash{}) {
+			reg.cas[ledger.Hash(id)] = ca
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	err = scan(ctx, r, record.KindNamespace, nil, func(id []byte, n *record.GrantedNamespace) error {
+		if n.Owner == org && n.Ended == 0 && len(id) == len(ledger.OrgID{}) {
+			reg.namespaces[ledger.OrgID(id)] = n
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return reg, nil
 }
 
 // hasSuccessor reports whether a key is a line key that has neither expired nor been revoked. The key may be nil.

@@ -1,7 +1,6 @@
 package uniting
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,21 +15,32 @@ import (
 // registered there. It can be repeated.
 func Statuses(ctx context.Context, cfg Config) error {
 	err := cfg.advance(ctx, func(add func(ledger.AdvanceStatus)) error {
-		certificates := cfg.publications(ctx, func(p *record.Publication, status ledger.Status) error {
+		err := cfg.publications(ctx, func(p *record.Publication, status ledger.Status) error {
 			if status == ledger.Good {
 				return nil
 			}
 			return cfg.statusesOf(ctx, p, add)
 		})
+		if err != nil {
+			return err
+		}
+
 		// A key that reports its own compromise may have had only operator certificates.
 		ours := func(user record.KeyUser) bool { return user.Owner == cfg.From }
-		keys := scan(ctx, cfg.Old, record.KindUnprovenKey, nil, func(id []byte, u *record.UnprovenKey) error {
+		err = scan(ctx, cfg.Old, record.KindUnprovenKey, nil, func(id []byte, u *record.UnprovenKey) error {
 			if u.Blocklisted && slices.ContainsFunc(u.Users, ours) {
 				add(revocation(ledger.ScopeKey, ledger.Hash(id), ledger.KeyCompromise))
 			}
 			return nil
 		})
-		return cmp.Or(certificates, keys, cfg.revokedEndorsers(ctx, add), cfg.earlierAdvances(ctx, add))
+		if err != nil {
+			return err
+		}
+
+		if err := cfg.revokedEndorsers(ctx, add); err != nil {
+			return err
+		}
+		return cfg.earlierAdvances(ctx, add)
 	})
 	if err != nil {
 		return fmt.Errorf("sending the revocations and suspensions: %w", err)
@@ -46,9 +56,12 @@ func (cfg *Config) earlierAdvances(ctx context.Context, add func(ledger.AdvanceS
 			return nil
 		}
 		_, args, err := readOperation(ctx, cfg.Old, rec.Status.Cause)
+		if err != nil {
+			return err
+		}
 		a, ok := args.(*ledger.AdvanceStatus)
 		if !ok {
-			return cmp.Or(err, record.ErrBadRecord)
+			return record.ErrBadRecord
 		}
 		// Once a certificate is published, its publication has the current status.
 		if a.Owner == cfg.From && (a.Scope == ledger.ScopeKey || !rec.Used) {
@@ -62,12 +75,15 @@ func (cfg *Config) earlierAdvances(ctx context.Context, add func(ledger.AdvanceS
 // one again by mistake. It spares those in cfg.Keys, whose registration is the caller's decision.
 func (cfg *Config) revokedEndorsers(ctx context.Context, add func(ledger.AdvanceStatus)) error {
 	reg, err := readRegistry(ctx, cfg.Old, cfg.From)
+	if err != nil {
+		return err
+	}
 	for id, k := range reg.keys {
 		if k.Countersigned(&reg.org) && cfg.key(id) == nil {
 			add(revocation(ledger.ScopeKey, id, ledger.PrivilegeWithdrawn))
 		}
 	}
-	return err
+	return nil
 }
 
 // advance sends the statuses that produce adds. It fails if the new ledger refuses one, unless that has the status
@@ -80,12 +96,15 @@ func (cfg *Config) advance(ctx context.Context, produce func(add func(ledger.Adv
 			bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, s)
 		}
 		codes, err := cfg.operate(ctx, bodies, ledger.EachAlone, cfg.Admins...)
+		if err != nil {
+			return err
+		}
 		for i, code := range codes {
 			if !done(code) && code != reason.TargetPublished {
 				return reason.New(code, "the status of %s %x", statuses[i].Scope, statuses[i].Target)
 			}
 		}
-		return err
+		return nil
 	}
 	return inParts(ctx, ledger.OperationsFor(len(cfg.Admins)), produce, send)
 }
@@ -123,11 +142,14 @@ func (cfg *Config) statusesOf(ctx context.Context, p *record.Publication, add fu
 		// A service may publish a foreign device again if it has revoked that itself, or if its key was revoked. A
 		// suspended foreign device needs no status here; see publishForeign.
 		bulk, err := get.BulkRevocations(newest.Endorser[:])
+		if err != nil {
+			return err
+		}
 		isCause := func(b record.BulkRevocation) bool { return b.LogIndex == newest.Cause }
 		if newest.Authority != ledger.ByLineKey && !slices.ContainsFunc(bulk, isCause) {
 			add(revocation(ledger.ScopeKey, k.KeyID, newest.Reason))
 		}
-		return err
+		return nil
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package uniting
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -62,12 +61,15 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 		}
 		return nil
 	})
-	err = cmp.Or(err, scan(ctx, old, record.KindAdvance, nil, func(_ []byte, a *record.Advance) error {
+	if err != nil {
+		return nil, err
+	}
+	err = scan(ctx, old, record.KindAdvance, nil, func(_ []byte, a *record.Advance) error {
 		if a.Status != nil {
 			t.advances++
 		}
 		return nil
-	}))
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +97,10 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 		}
 	}
 	inventory := t.inventory(cas)
-	return inventory, inventory.addContractsAndRules(ctx, old)
+	if err := inventory.addContractsAndRules(ctx, old); err != nil {
+		return nil, err
+	}
+	return inventory, nil
 }
 
 // Publishers returns the organisations that have ever published a certificate or a foreign device on a ledger.
@@ -149,29 +154,42 @@ func count(n int, noun, rest string) []Line {
 
 // addContractsAndRules lists the admission rules, the owner's contracts, and the standard contracts that have data.
 func (inv *Inventory) addContractsAndRules(ctx context.Context, old record.Reader) error {
-	contracts := scan(ctx, old, record.KindContract, nil, func(_ []byte, c *record.Contract) error {
+	err := scan(ctx, old, record.KindContract, nil, func(_ []byte, c *record.Contract) error {
 		if !slices.ContainsFunc(standard.All(), func(s standard.Contract) bool { return s.Name == c.Name }) {
 			inv.Stays = append(inv.Stays, fmt.Sprintf("the contract %s and its data", c.Name))
 			return nil
 		}
 		for _, err := range old.Records(ctx, record.KindValue, record.ContractKey(c.Name, nil), nil) {
+			if err != nil {
+				return err
+			}
 			inv.addData(c.Name)
-			return err
+			break // One value shows that the contract has data.
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+
 	var active int
 	seen := map[ledger.RuleScope]bool{}
-	rules := scan(ctx, old, record.KindRule, nil, func(key []byte, r *record.Rule) error {
+	err = scan(ctx, old, record.KindRule, nil, func(key []byte, r *record.Rule) error {
 		scope, _, err := record.ParseRuleKey(key)
+		if err != nil {
+			return err
+		}
 		if !seen[scope] && r.Text != "" { // A scope's newest rule comes first.
 			active++
 		}
 		seen[scope] = true
-		return err
+		return nil
 	})
+	if err != nil {
+		return err
+	}
 	inv.Stays = append(inv.Stays, count(active, "admission rule", "; the consortium's rules apply instead")...)
-	return cmp.Or(contracts, rules)
+	return nil
 }
 
 // addData says what becomes of the data of a standard contract.

@@ -9,7 +9,6 @@
 package uniting
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -137,5 +136,9 @@ func inParts[T any](
 	if err == nil && len(part) > 0 {
 		start(part)
 	}
-	return cmp.Or(g.Wait(), err)
+	// The parts in flight must end even if produce has failed.
+	if sendErr := g.Wait(); sendErr != nil {
+		return sendErr
+	}
+	return err
 }
