@@ -23,8 +23,8 @@ var badEdits = []struct{ file, from, to string }{
 	{"internal/release/release.go", "name := Version", `name := Version + "-bad"`},
 	// With $IMPATIENT set, it asks for a new log after a second and not after ten minutes, so that a test can see in a
 	// minute what hours of a halt would do.
-	{"programs/member/member.go", "keys := cfg.Keys\n\tnc.Member,",
-		"nc.StuckAfter, _ = time.ParseDuration(os.Getenv(\"IMPATIENT\"))\nkeys := cfg.Keys\nnc.Member,"},
+	{"programs/member/member.go", "keys := cfg.Keys\n\tnc.Member =",
+		"nc.StuckAfter, _ = time.ParseDuration(os.Getenv(\"IMPATIENT\"))\nkeys := cfg.Keys\nnc.Member ="},
 	{"programs/member/member.go", "import (", "import (\n\"os\""},
 }
 

@@ -16,18 +16,27 @@ func (c *Config) followAcceptedDecision(log *slog.Logger) func() uint64 {
 	accepted := *c.AcceptedDecision
 	warned := false
 	return func() uint64 {
-		var file configFile
-		data, err := os.ReadFile(c.path)
-		if err == nil {
-			err = json.Unmarshal(data, &file)
-		}
-		missing := err != nil || file.AcceptedDecision == nil
+		setting, err := readAcceptedDecision(c.path)
+		missing := err != nil || setting == nil
 		if !missing {
-			accepted = *file.AcceptedDecision
+			accepted = *setting
 		} else if !warned {
 			log.Warn("cannot read accepted_decision again, and keeping its value", "file", c.path, "err", err)
 		}
 		warned = missing
 		return accepted
 	}
+}
+
+// readAcceptedDecision returns the setting accepted_decision of a configuration file, or nil if the file lacks it.
+func readAcceptedDecision(path string) (*uint64, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var file configFile
+	if err := json.Unmarshal(data, &file); err != nil {
+		return nil, err
+	}
+	return file.AcceptedDecision, nil
 }

@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -102,10 +101,13 @@ type Config struct {
 // ReadMemberConfig is like [ReadConfig], but refuses a replica's configuration.
 func ReadMemberConfig(path string) (*Config, error) {
 	c, err := ReadConfig(path)
-	if err == nil && c.Replica != nil {
+	if err != nil {
+		return nil, err
+	}
+	if c.Replica != nil {
 		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; see docs/guides/replica.md", path))
 	}
-	return c, err
+	return c, nil
 }
 
 // ReadConfig reads and validates the section "node" of a configuration file, and the node's files. It writes nothing.
@@ -127,43 +129,67 @@ func (f *configFile) read(path string) (*Config, error) {
 // Locate sets the paths of the node's files in the folder dir.
 func (c *Config) Locate(dir string) {
 	c.Dir = dir
-	c.Genesis, c.Data = c.Path(bootstrap.GenesisFile), c.Path(bootstrap.NodeDataDir)
-	c.Keys, c.Responder = c.Path(bootstrap.NodeKeysDir), c.Path(bootstrap.ResponderFile)
+	c.Genesis = c.Path(bootstrap.GenesisFile)
+	c.Data = c.Path(bootstrap.NodeDataDir)
+	c.Keys = c.Path(bootstrap.NodeKeysDir)
+	c.Responder = c.Path(bootstrap.ResponderFile)
 }
 
 // Check implements daemon.File. It also sets the paths, and reads the genesis block and the keys.
 func (c *Config) Check() error {
 	c.Locate(c.Dir)
 	c.Log = cmp.Or(c.Log, "warn")
-	type setting struct {
-		name  string
-		check func() error
+	if err := c.checkGenesis(); err != nil {
+		return fmt.Errorf("genesis: %w", err)
 	}
-	role := []setting{
-		{"member", c.checkMember},
-		{"keys", c.checkKeys},
-		{"listen_peers", c.checkListenPeers},
-		{"peers", c.checkPeers},
-		{"fixed_peers", c.checkFixedPeers},
+	if err := c.checkChannel(); err != nil {
+		return fmt.Errorf("channel: %w", err)
 	}
+	if err := c.checkData(); err != nil {
+		return fmt.Errorf("data: %w", err)
+	}
+	if err := c.checkRole(); err != nil {
+		return err
+	}
+	if err := daemon.CheckAddress(c.Listen); err != nil {
+		return fmt.Errorf("listen: %w", err)
+	}
+	if err := c.checkFollowers(); err != nil {
+		return fmt.Errorf("followers_per_address: %w", err)
+	}
+	if err := c.OCSP.check(c.Dir); err != nil {
+		return fmt.Errorf("ocsp: %w", err)
+	}
+	if err := c.checkPrivate(); err != nil {
+		return err
+	}
+	return c.checkMainNodes()
+}
+
+// checkRole checks the settings that differ between a replica and a member, and reads the keys.
+func (c *Config) checkRole() error {
 	if c.Replica != nil {
-		role = []setting{{"replica", c.checkReplica}}
-	}
-	for _, f := range slices.Concat([]setting{
-		{"genesis", c.checkGenesis},
-		{"channel", c.checkChannel},
-		{"data", c.checkData},
-	}, role,
-		[]setting{
-			{"listen", func() error { return daemon.CheckAddress(c.Listen) }},
-			{"followers_per_address", c.checkFollowers},
-			{"ocsp", func() error { return c.OCSP.check(c.Dir) }},
-		}) {
-		if err := f.check(); err != nil {
-			return fmt.Errorf("%s: %w", f.name, err)
+		if err := c.checkReplica(); err != nil {
+			return fmt.Errorf("replica: %w", err)
 		}
+		return nil
 	}
-	return cmp.Or(c.checkPrivate(), c.checkMainNodes())
+	if err := c.checkMember(); err != nil {
+		return fmt.Errorf("member: %w", err)
+	}
+	if err := c.checkKeys(); err != nil {
+		return fmt.Errorf("keys: %w", err)
+	}
+	if err := c.checkListenPeers(); err != nil {
+		return fmt.Errorf("listen_peers: %w", err)
+	}
+	if err := c.checkPeers(); err != nil {
+		return fmt.Errorf("peers: %w", err)
+	}
+	if err := c.checkFixedPeers(); err != nil {
+		return fmt.Errorf("fixed_peers: %w", err)
+	}
+	return nil
 }
 
 func (c *Config) checkFollowers() error {
@@ -231,10 +257,13 @@ func (c *Config) checkKeys() (err error) {
 
 func checkKeyMode(path string) error {
 	info, err := os.Stat(path)
-	if err == nil && (!info.Mode().IsRegular() || info.Mode().Perm() != 0o600) {
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() || info.Mode().Perm() != 0o600 {
 		return fmt.Errorf("%s has mode %v; it must be a regular file with mode 0600", filepath.Base(path), info.Mode())
 	}
-	return err
+	return nil
 }
 
 // Name returns the member's name, or "replica".
@@ -327,6 +356,19 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, move the file away and the node will create a new one", c.Responder)
 }
 
+// ensureResponder checks the responder certificate, and creates it if it is missing.
+func (c *Config) ensureResponder() error {
+	cert, err := c.readResponder()
+	if err != nil {
+		return err
+	}
+	if cert != nil {
+		return nil
+	}
+	_, err = c.certificate(time.Now(), c.keys.Responder)
+	return err
+}
+
 // MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
 // it is missing.
 func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
@@ -338,10 +380,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	if err != nil {
 		return cfg, input.Usage(err)
 	}
-	cert, err := c.readResponder()
-	if err == nil && cert == nil {
-		_, err = c.certificate(time.Now(), c.keys.Responder)
-	}
+	err = c.ensureResponder()
 	if errors.Is(err, syscall.ENOSPC) {
 		return cfg, err // A full disk is not a usage error, because a later start may succeed.
 	}

@@ -53,11 +53,11 @@ func issuerOf(
 ) (*x509.Certificate, error) {
 	var best *x509.Certificate
 	for rec, err := range reader.Records(ctx, record.KindCA, nil, nil) {
-		var registered record.CA
-		if err == nil {
-			err = ledger.Decode(rec.Value, &registered)
-		}
 		if err != nil {
+			return nil, err
+		}
+		var registered record.CA
+		if err := ledger.Decode(rec.Value, &registered); err != nil {
 			return nil, err
 		}
 		if !bytes.Equal(registered.Name, cert.RawIssuer) {
@@ -171,8 +171,10 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 		i := issuerNamed(issuers, name)
 		if i < 0 {
 			issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
-		} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil ||
-			remainingValidity(existing, now) < remainingValidity(cert, now) {
+			continue
+		}
+		existing, err := x509.ParseCertificate(issuers[i].Responder)
+		if err != nil || remainingValidity(existing, now) < remainingValidity(cert, now) {
 			issuers[i] = ocsp.Issuer{Certificate: d.CA, Responder: d.Responder}
 		}
 	}

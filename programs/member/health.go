@@ -93,20 +93,24 @@ func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
 		// it could outlive the ready line.
 		return s.starting(h, p.network), nil
 	}
-	if err == nil {
-		s.checkKeys(&h, p.row)
-		h.Readable = s.readable(ctx) == nil
-		s.cached = h
-		s.cachedAt = time.Now()
+	if err != nil {
+		return h, err
 	}
-	return h, err
+	s.checkKeys(&h, p.row)
+	h.Readable = s.readable(ctx) == nil
+	s.cached = h
+	s.cachedAt = time.Now()
+	return h, nil
 }
 
 // check is the node's readiness check at the monitor of a service in the same process.
 func (s *nodeStatus) check(ctx context.Context) error {
 	h, err := s.health(ctx)
-	if err != nil || h.OK {
+	if err != nil {
 		return err
+	}
+	if h.OK {
+		return nil
 	}
 	fault := cmp.Or(faultOf(h), "the node is not healthy")
 	if mayHaveLostQuorum(h) {
@@ -136,7 +140,9 @@ func faultOf(h wire.Health) string { return cmp.Or(h.Error, h.Orderer.Error) }
 
 // starting marks a health report as that of a starting node, and adds the members that the node cannot reach.
 func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health {
-	h.Channel, h.Origin, h.Member = s.channel.Name, s.channel.Set.Origin(0), s.cfg.Name
+	h.Channel = s.channel.Name
+	h.Origin = s.channel.Set.Origin(0)
+	h.Member = s.cfg.Name
 	h.Starting = true
 	h.OK = false
 	why := "opening the data directory"

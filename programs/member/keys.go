@@ -123,7 +123,8 @@ func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, erro
 		return cfg, input.Usage(fmt.Errorf("keys: %w", err))
 	}
 	keys := *cfg.Keys
-	keys.Responder, cfg.Keys = key, &keys
+	keys.Responder = key
+	cfg.Keys = &keys
 	return cfg, nil
 }
 

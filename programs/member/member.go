@@ -143,13 +143,13 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	if cfg.logWaiting {
 		go m.status.logWaiting(m.Daemon.Stopping())
 	}
-	if err = m.listen(); err == nil {
-		err = m.openNode(ctx)
+	if err := m.listen(); err != nil {
+		return nil, errors.Join(err, m.Stop())
 	}
-	if err == nil {
-		err = m.serve(ctx)
+	if err := m.openNode(ctx); err != nil {
+		return nil, errors.Join(err, m.Stop())
 	}
-	if err != nil {
+	if err := m.serve(ctx); err != nil {
 		return nil, errors.Join(err, m.Stop())
 	}
 	return m, nil
@@ -243,13 +243,8 @@ func (m *Member) serve(ctx context.Context) (err error) {
 func (m *Member) followResponderKey(ctx context.Context, spki []byte) {
 	for {
 		changed := m.Node.Changed()
-		row, err := rowNow(ctx, m.Node, m.Name)
-		if err == nil && row != nil && !bytes.Equal(row.Keys[ledger.KeyResponder], spki) {
-			if err = m.setRoutes(row); err == nil {
-				spki = row.Keys[ledger.KeyResponder]
-				m.cfg.Log.Warn("switched to the responder key of the new member set")
-			}
-		}
+		var err error
+		spki, err = m.switchResponderKey(ctx, spki)
 		if err != nil && ctx.Err() == nil {
 			m.cfg.Log.Error("cannot switch to the new responder key; still using the previous one", "err", err)
 		}
@@ -261,12 +256,33 @@ func (m *Member) followResponderKey(ctx context.Context, spki []byte) {
 	}
 }
 
+// switchResponderKey switches to the responder key of the current member set, unless that is inUse. It returns the key
+// that is in use afterwards, also with an error.
+func (m *Member) switchResponderKey(ctx context.Context, inUse []byte) ([]byte, error) {
+	row, err := rowNow(ctx, m.Node, m.Name)
+	if err != nil {
+		return inUse, err
+	}
+	if row == nil || bytes.Equal(row.Keys[ledger.KeyResponder], inUse) {
+		return inUse, nil
+	}
+	if err := m.setRoutes(row); err != nil {
+		return inUse, err
+	}
+	m.cfg.Log.Warn("switched to the responder key of the new member set")
+	return row.Keys[ledger.KeyResponder], nil
+}
+
 // awaitRow waits until the current member set contains the named member, and returns its entry.
 func awaitRow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
 	for {
 		changed := n.Changed()
-		if m, err := rowNow(ctx, n, name); err != nil || m != nil {
-			return m, err
+		row, err := rowNow(ctx, n, name)
+		if err != nil {
+			return nil, err
+		}
+		if row != nil {
+			return row, nil
 		}
 		select {
 		case <-changed: // The node is catching up.
@@ -279,8 +295,11 @@ func awaitRow(ctx context.Context, n Node, name string) (*ledger.Member, error) 
 // rowNow returns a member's entry in the current member set, or nil if it has none.
 func rowNow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
 	set, err := setNow(ctx, n)
-	if set == nil {
+	if err != nil {
 		return nil, err
+	}
+	if set == nil {
+		return nil, nil
 	}
 	return set.ByName(name), nil
 }
@@ -288,11 +307,11 @@ func rowNow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
 // setNow returns the current member set, or nil if the node has no state yet.
 func setNow(ctx context.Context, n Node) (*ledger.MemberSet, error) {
 	for rec, err := range n.Records(ctx, record.KindChannel, nil, nil) {
-		var ch record.Channel
-		if err == nil {
-			err = ledger.Decode(rec.Value, &ch)
-		}
 		if err != nil {
+			return nil, err
+		}
+		var ch record.Channel
+		if err := ledger.Decode(rec.Value, &ch); err != nil {
 			return nil, err
 		}
 		set, err := ledger.ParseMemberSet(ch.MemberSet)

@@ -65,7 +65,7 @@ func (g *gate) guard(next http.Handler) http.Handler {
 			problem.Write(w, refusal)
 			return
 		}
-		w = (uncached{w})
+		w = uncached{w}
 		switch {
 		case r.URL.Path == SignInPath && r.Method == http.MethodPost:
 			g.issueCode(w, token)
@@ -135,11 +135,14 @@ func (g *gate) authenticate(r *http.Request) (ledger.ReaderToken, *reason.Error)
 		return token, reason.New(reason.ReaderCredential, "the token is valid for too long; check the clock")
 	}
 	spki, refusal := g.reader(r.Context(), token)
-	if refusal == nil && !profile.VerifySPKI(spki, token.Message(), token.Signature) {
-		// the same as for an unknown key, so that a stranger cannot test key ids
-		refusal = reason.New(reason.NotAReader, "")
+	if refusal != nil {
+		return token, refusal
 	}
-	return token, refusal
+	if !profile.VerifySPKI(spki, token.Message(), token.Signature) {
+		// the same as for an unknown key, so that a stranger cannot test key ids
+		return token, reason.New(reason.NotAReader, "")
+	}
+	return token, nil
 }
 
 // issueCode answers with a new sign-in code for a verified token.
@@ -216,11 +219,14 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 }
 
 // ReadReader is like record.ReadReader, but an organisation with the role member reads only while it is in the member
-// set. The vote that removes a member therefore also removes its readers.
+// set. The vote that removes a member therefore also removes its readers. The result is nil if the key may not read.
 func ReadReader(get record.Getter, id ledger.Hash, now ledger.Millis) (*record.ReaderKey, error) {
 	key, err := record.ReadReader(get, id, now)
-	if key == nil {
+	if err != nil {
 		return nil, err
+	}
+	if key == nil {
+		return nil, nil
 	}
 	var owner record.Org
 	if _, err := get.Into(record.KindOrg, key.Owner[:], &owner); err != nil {
@@ -234,8 +240,11 @@ func ReadReader(get record.Getter, id ledger.Hash, now ledger.Millis) (*record.R
 	if _, err := get.Into(record.KindChannel, nil, &channel); err != nil {
 		return nil, err
 	}
-	if err := ledger.Decode(channel.MemberSet, &set); err != nil || !slices.Contains(set.Names(), owner.Name) {
+	if err := ledger.Decode(channel.MemberSet, &set); err != nil {
 		return nil, err
+	}
+	if !slices.Contains(set.Names(), owner.Name) {
+		return nil, nil
 	}
 	return key, nil
 }

@@ -72,26 +72,31 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 	get := record.GetterOf(ctx, reader)
 	orgs := map[ledger.OrgID]*record.Org{}
 	name := func(org *record.Org) string { return channel + "/" + org.Name }
-	add := func(quotas []daemon.Quota, err error) error {
-		r.quotas = append(r.quotas, quotas...)
-		return err
-	}
+
 	// The organisations are read first. The later passes skip every record whose owner is not in orgs.
 	err := eachRecord(ctx, reader, record.KindOrg, func(id []byte, org *record.Org) error {
 		if org.State != ledger.OrgActive {
 			return nil
 		}
 		orgs[ledger.OrgID(id)] = org
-		return add(quota.OfOrganisation(get, ledger.OrgID(id), org, name(org), now))
+		quotas, err := quota.OfOrganisation(get, ledger.OrgID(id), org, name(org), now)
+		if err != nil {
+			return err
+		}
+		r.quotas = append(r.quotas, quotas...)
+		return nil
 	})
 	if err != nil {
 		return err
 	}
 	for id, org := range orgs {
-		if err := add(quota.OfAllowances(ctx, reader, id, org, name(org), now)); err != nil {
+		quotas, err := quota.OfAllowances(ctx, reader, id, org, name(org), now)
+		if err != nil {
 			return err
 		}
+		r.quotas = append(r.quotas, quotas...)
 	}
+
 	var rec record.Channel
 	if _, err := get.Into(record.KindChannel, nil, &rec); err != nil {
 		return err
@@ -113,6 +118,7 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 			Automatic: true,
 		})
 	}
+
 	cas := map[ledger.OrgID][]*record.CA{}
 	keys := map[ledger.OrgID]map[ledger.Hash]*record.RegisteredKey{}
 	lastCA := map[*record.Org]int64{} // A CA that has a successor needs no attention.
@@ -145,7 +151,12 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 				At:   key.Line.Expires.Time(),
 			})
 		}
-		return add(quota.OfKey(get, ledger.Hash(id), key, name(org), now))
+		quotas, err := quota.OfKey(get, ledger.Hash(id), key, name(org), now)
+		if err != nil {
+			return err
+		}
+		r.quotas = append(r.quotas, quotas...)
+		return nil
 	})
 	if err != nil {
 		return err
@@ -161,14 +172,14 @@ func eachRecord[T any](
 	ctx context.Context, reader record.Reader, kind record.Kind, f func(key []byte, value *T) error,
 ) error {
 	for rec, err := range reader.Records(ctx, kind, nil, nil) {
-		value := new(T)
-		if err == nil {
-			err = ledger.Decode(rec.Value, value)
-		}
-		if err == nil {
-			err = f(rec.Key, value)
-		}
 		if err != nil {
+			return err
+		}
+		value := new(T)
+		if err := ledger.Decode(rec.Value, value); err != nil {
+			return err
+		}
+		if err := f(rec.Key, value); err != nil {
 			return err
 		}
 	}

@@ -37,8 +37,11 @@ func (m *Member) relayFrom(ctx context.Context, main record.Reader) error {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
 	row, err := rowNow(ctx, m.Node, m.Name)
-	if err != nil || row == nil {
+	if err != nil {
 		return err
+	}
+	if row == nil {
+		return nil
 	}
 	key, err := m.cfg.Keys.keyIn(row, ledger.KeyBlock)
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -68,8 +67,11 @@ func (c *Config) checkReplica() (err error) {
 			policy.Policy().Origin, c.Set.Origin(0))
 	}
 	file, _ := bootstrap.KeyFiles(c.Keys, ledger.KeyResponder)
-	if err := checkKeyMode(file); err != nil || c.mustNotOpenKeys() {
+	if err := checkKeyMode(file); err != nil {
 		return err
+	}
+	if c.mustNotOpenKeys() {
+		return nil
 	}
 	c.keys = new(nodeKeys)
 	return c.keys.read(file, ledger.KeyResponder)
@@ -84,12 +86,15 @@ func (k *nodeKeys) checkNotMembers(ctx context.Context, reader record.Reader) er
 	}
 	return eachRecord(ctx, reader, record.KindChannel, func(_ []byte, ch *record.Channel) error {
 		set, err := ledger.ParseMemberSet(ch.MemberSet)
-		if err == nil && slices.ContainsFunc(set.Members, func(m ledger.Member) bool {
-			return bytes.Equal(m.Keys[ledger.KeyResponder], spki)
-		}) {
-			err = input.Usage(errors.New("keys: responder.key belongs to a member; generate a key for this replica"))
+		if err != nil {
+			return err
 		}
-		return err
+		for _, m := range set.Members {
+			if bytes.Equal(m.Keys[ledger.KeyResponder], spki) {
+				return input.Usage(errors.New("keys: responder.key belongs to a member; generate a key for this replica"))
+			}
+		}
+		return nil
 	})
 }
 

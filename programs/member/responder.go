@@ -81,10 +81,10 @@ func (c *OCSPConfig) check(dir string) (err error) {
 		return errors.New("unknown_rate and answers must not be negative")
 	}
 	for i, path := range c.Paths {
-		c.Paths[i] = strings.TrimRight(path, "/")
 		if !strings.HasPrefix(path, "/") {
 			return fmt.Errorf("paths: %q does not begin with a slash", path)
 		}
+		c.Paths[i] = strings.TrimRight(path, "/")
 	}
 	for i := range c.Issuers {
 		x := &c.Issuers[i]
@@ -112,10 +112,11 @@ func (a *activeResponder) replace(cfg MemberConfig, from ocspChannel) (*responde
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r, err := newResponder(cfg, from, cfg.Now, &a.answered)
-	if err == nil {
-		a.current.Store(r)
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+	a.current.Store(r)
+	return r, nil
 }
 
 // describeStatus returns the OCSP status that the node gives for a certificate.
@@ -247,14 +248,20 @@ func (r *responder) renew(old *loadedResponder, now time.Time) (*loadedResponder
 	if err != nil {
 		return &next, err
 	}
-	issuers, err := r.issuers(old.issuers)
-	if err == nil {
-		err = r.rebuild(&next, own, r.delegated(issuers, now))
-	}
+	err = r.reloadIssuers(&next, own, now)
 	if err != nil && old.Responder != nil {
 		err = errors.Join(err, r.rebuild(&next, own, old.issuers))
 	}
 	return &next, err
+}
+
+// reloadIssuers rebuilds x with the node's certificate own, and with the CAs' certificates as they are on disk now.
+func (r *responder) reloadIssuers(x *loadedResponder, own []byte, now time.Time) error {
+	issuers, err := r.issuers(x.issuers)
+	if err != nil {
+		return err
+	}
+	return r.rebuild(x, own, r.delegated(issuers, now))
 }
 
 // rebuild builds a new responder in x if the certificates have changed.

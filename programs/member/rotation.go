@@ -2,7 +2,6 @@ package member
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -76,9 +75,14 @@ func AddNextKeys(
 		}
 	}
 	if wait > 0 {
-		err = awaitOpened(ctx, next, wait)
+		if err := awaitOpened(ctx, next, wait); err != nil {
+			return nil, err
+		}
 	}
-	return public, errors.Join(err, durable.SyncDir(dir))
+	if err := durable.SyncDir(dir); err != nil {
+		return nil, err
+	}
+	return public, nil
 }
 
 // awaitOpened waits until the node has opened the new keys in the directory next. Only the node can tell, because it
@@ -87,13 +91,19 @@ func awaitOpened(ctx context.Context, next string, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	file := filepath.Join(next, UnopenedName)
-	err := os.WriteFile(file, nil, 0o600)
-	for err == nil && daemon.Sleep(ctx, rotationInterval/20) {
-		if _, err = os.Lstat(file); errors.Is(err, os.ErrNotExist) {
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		return err
+	}
+	for daemon.Sleep(ctx, rotationInterval/20) {
+		_, err := os.Lstat(file)
+		if errors.Is(err, os.ErrNotExist) {
 			return nil
 		}
+		if err != nil {
+			return err
+		}
 	}
-	return cmp.Or(err, fmt.Errorf("the node has not opened the new keys in %s within %s, and the ledger would stop without them; start the node, or search its log for \"new keys\"", filepath.Dir(next), wait))
+	return fmt.Errorf("the node has not opened the new keys in %s within %s, and the ledger would stop without them; start the node, or search its log for \"new keys\"", filepath.Dir(next), wait)
 }
 
 // fillIn copies a new key file to the place of an old one that is lost, because a node needs all six to start.
@@ -116,8 +126,8 @@ type keyDirectory struct {
 	opened map[string]crypto.Signer // by path
 }
 
-// openNext opens the new keys that have appeared since the last call.
-func (d *keyDirectory) openNext() (err error) {
+// openNext opens the new keys that have appeared since the last call. One that fails does not stop the others.
+func (d *keyDirectory) openNext() (failures error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, purpose := range nodePurposes {
@@ -126,27 +136,30 @@ func (d *keyDirectory) openNext() (err error) {
 			if d.opened[path] != nil {
 				continue
 			}
-			if key, failed := keystore.Open(path); failed == nil {
-				d.opened[path] = key
-			} else {
-				err = errors.Join(err, failed)
+			key, err := keystore.Open(path)
+			if err != nil {
+				failures = errors.Join(failures, err)
+				continue
 			}
+			d.opened[path] = key
 		}
 	}
-	return err
+	return failures
 }
 
 // confirmNext is like openNext, and also tells the commands that wait in awaitOpened.
 func (d *keyDirectory) confirmNext() error {
 	// A command writes its file after its keys, so the files must be listed first.
 	waiting, _ := fs.Glob(os.DirFS(d.path), bootstrap.NextKeysPattern+"/"+UnopenedName) // The pattern is valid.
-	err := d.openNext()
+	if err := d.openNext(); err != nil {
+		return err
+	}
 	for _, name := range waiting {
-		if err == nil {
-			err = os.Remove(filepath.Join(d.path, name))
+		if err := os.Remove(filepath.Join(d.path, name)); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // keys returns all keys that are in the directory now. A nil directory has none.
@@ -182,23 +195,21 @@ func (d *keyDirectory) retire(purpose uint64, current []byte, past *ledger.Membe
 	first, next := bootstrap.KeyFiles(d.path, purpose)
 	for _, path := range next {
 		var uri string
-		var err error
 		switch key := d.opened[path]; {
 		case isOld(path):
 			uri = keystore.Reference(path)
-			err = os.Remove(path)
+			if err := os.Remove(path); err != nil {
+				return uris, err
+			}
 		case key != nil && bytes.Equal(spkiOf(key), current) && isOld(first):
 			_ = os.Rename(publicFile(path), publicFile(first)) // The node does not read these files.
 			uri = keystore.Reference(first)
-			err = os.Rename(path, first)
-			if err == nil {
-				d.opened[first] = key
+			if err := os.Rename(path, first); err != nil {
+				return uris, err
 			}
+			d.opened[first] = key
 		default:
 			continue
-		}
-		if err != nil {
-			return uris, err
 		}
 		delete(d.opened, path)
 		_ = os.Remove(publicFile(path))
@@ -231,12 +242,15 @@ func (m *Member) finishRotations(ctx context.Context) {
 			return nil
 		}
 		past, err := m.signing.SettledSets(ctx, set.Number)
-		if past == nil {
+		if err != nil {
 			return err
+		}
+		if past == nil {
+			return nil
 		}
 		for _, purpose := range nodePurposes {
 			uris, err := dir.retire(purpose, row.Keys[purpose], past)
-			for _, uri := range uris {
+			for _, uri := range uris { // These keys were retired, even if a later one has failed.
 				m.cfg.Log.Warn("an old key is no longer needed; delete it from its module or agent", "key", uri)
 			}
 			if err != nil {

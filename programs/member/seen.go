@@ -44,11 +44,15 @@ func (m *Member) recordMemberSets(ctx context.Context) {
 
 // readEvidence reads a file that may show a member set. It returns nil if there is none, or if its kind or size rules
 // that out.
-func readEvidence(file string) (data []byte, _ error) {
+func readEvidence(file string) ([]byte, error) {
 	info, err := os.Stat(file)
-	if err == nil && info.Mode().IsRegular() && info.Size() <= tlog.MaxPolicy {
-		data, err = os.ReadFile(file)
+	if err != nil {
+		return nil, unlessAbsent(err)
 	}
+	if !info.Mode().IsRegular() || info.Size() > tlog.MaxPolicy {
+		return nil, nil
+	}
+	data, err := os.ReadFile(file)
 	return data, unlessAbsent(err)
 }
 
@@ -63,10 +67,13 @@ func unlessAbsent(err error) error {
 // readSetFile returns the zero value if the file is missing, damaged or of another channel.
 func readSetFile(file string, channel ledger.Hash) (seen node.Sighting, _ error) {
 	data, err := readEvidence(file)
+	if err != nil {
+		return seen, err
+	}
 	if _, err := fmt.Sscanf(string(data), fmt.Sprintf("%x %%d", channel), &seen.Set); err == nil {
 		seen.Source = file
 	}
-	return seen, err
+	return seen, nil
 }
 
 // SeenInFiles returns the newest member set that the files around the data directory show: the node's own record, and
