@@ -157,21 +157,27 @@ func adminCertificate(cfg *Config) (cert tls.Certificate, ca *x509.Certificate, 
 	if err != nil {
 		return cert, nil, fmt.Errorf("admin.key: %w", err)
 	}
-	u, err1 := url.Parse(cfg.Admin.URL)
-	key, err2 := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err := errors.Join(err1, err2); err != nil {
-		return cert, nil, err
-	}
-	from, never := time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280, section 4.1.2.5
-	ca = &x509.Certificate{Subject: pkix.Name{CommonName: "Quorate admin API CA"}, NotBefore: from, NotAfter: never,
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-	der, err := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
-	if err == nil {
-		ca, err = x509.ParseCertificate(der)
-	}
+	u, err := url.Parse(cfg.Admin.URL)
 	if err != nil {
 		return cert, nil, err
 	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return cert, nil, err
+	}
+
+	from := time.Unix(0, 0)
+	never := time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280, section 4.1.2.5
+	ca = &x509.Certificate{Subject: pkix.Name{CommonName: "Quorate admin API CA"}, NotBefore: from, NotAfter: never,
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	der, err := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
+	if err != nil {
+		return cert, nil, err
+	}
+	if ca, err = x509.ParseCertificate(der); err != nil {
+		return cert, nil, err
+	}
+
 	leaf := &x509.Certificate{Subject: pkix.Name{CommonName: "Quorate admin API"}, NotBefore: from, NotAfter: never,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	for _, host := range append([]string{u.Hostname(), "localhost", "127.0.0.1", "::1"}, cfg.ExtraHosts...) {
@@ -182,7 +188,10 @@ func adminCertificate(cfg *Config) (cert tls.Certificate, ca *x509.Certificate, 
 		}
 	}
 	der, err = x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, ca, err
+	if err != nil {
+		return cert, nil, err
+	}
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, ca, nil
 }
 
 // RecoverAdmin gives an admin all roles and a new token, and returns their admin file. It adds the admin if necessary.
@@ -233,8 +242,11 @@ func resetAdmin(
 	err = locally(ctx, cfg, now, &audittrail.Event{Action: action, Target: "admin:" + name},
 		func(c accounts.Config) error {
 			credential, err := accounts.New(c).Reset(ctx, name)
+			if err != nil {
+				return err
+			}
 			file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
-			return err
+			return nil
 		})
 	return file, err
 }
@@ -272,6 +284,7 @@ func locally(
 		Logger:  slog.New(slog.DiscardHandler),
 		Now:     now,
 	})
+	// The trail records a failure too.
 	event.Result = audittrail.ResultOf(err)
 	return errors.Join(err, trail.Write(ctx, *event))
 }

@@ -111,7 +111,10 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 		}))
 	}
 	refuses := func(want reason.Code) func() bool {
-		return func() bool { code, _ := reason.CodeOf(keeper.Err()); return code == want }
+		return func() bool {
+			code, _ := reason.CodeOf(keeper.Err())
+			return code == want
+		}
 	}
 	flag("quorate_service_audit_anchor_failing", "Whether the last attempt to anchor the audit trail failed.",
 		keeper.Failing)

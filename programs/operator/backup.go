@@ -100,10 +100,11 @@ func (s *Service) recordMemberSets(ctx context.Context) {
 			return nil
 		}
 		_, err := s.Env.DB.ExecContext(ctx, `UPDATE member_set SET number = $1 WHERE number < $1`, int64(set.Number))
-		if err == nil {
-			recorded = set.Number
+		if err != nil {
+			return err
 		}
-		return err
+		recorded = set.Number
+		return nil
 	})
 }
 
@@ -119,8 +120,11 @@ func (s *Service) followMembers(ctx context.Context) error {
 		reached = state.MemberSet
 		return nil
 	})
-	if err != nil || reached == known.Hash {
+	if err != nil {
 		return err
+	}
+	if reached == known.Hash {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -30,7 +30,7 @@ func (c *Config) CheckForBackup(ctx context.Context, now time.Time) error {
 		return err
 	}
 	for _, name := range []string{c.Ledger.ServiceKey, c.Admin.Key} {
-		if _, err := openPlainKey(c.Path(name)); err != nil {
+		if _, _, err := openPlainKey(c.Path(name)); err != nil {
 			return err
 		}
 	}
@@ -92,9 +92,12 @@ func (c *Config) checkIssuerKeys(ctx context.Context, now time.Time) error {
 }
 
 func checkKeyOf(cert *x509.Certificate, name string) error {
-	key, err := openPlainKey(name)
-	if err != nil || key == nil {
+	key, plain, err := openPlainKey(name)
+	if err != nil {
 		return err
+	}
+	if !plain {
+		return nil
 	}
 	spki, err := ca.SPKI(key.Public())
 	if err != nil {
@@ -109,9 +112,12 @@ func checkKeyOf(cert *x509.Certificate, name string) error {
 // CheckServiceKey checks that the service key has one of the ids, unless it needs a module, an agent or a passphrase.
 func (c *Config) CheckServiceKey(registered map[ledger.Hash]bool) error {
 	name := c.Path(c.Ledger.ServiceKey)
-	key, err := openPlainKey(name)
-	if err != nil || key == nil {
+	key, plain, err := openPlainKey(name)
+	if err != nil {
 		return err
+	}
+	if !plain {
+		return nil
 	}
 	spki, err := ca.SPKI(key.Public())
 	if err != nil {
@@ -123,15 +129,16 @@ func (c *Config) CheckServiceKey(registered map[ledger.Hash]bool) error {
 	return nil
 }
 
-// openPlainKey opens a key. It returns nil without an error for one that needs a module, an agent or a passphrase.
-func openPlainKey(name string) (crypto.Signer, error) {
+// openPlainKey opens a key. If that needs a module, an agent or a passphrase, plain is false and the key stays closed.
+func openPlainKey(name string) (key crypto.Signer, plain bool, err error) {
 	if keystore.IsExternal(name) || keystore.Reference(name) != "" {
-		return nil, nil
+		return nil, false, nil
 	}
 	data, _ := input.ReadSmall(name, 1<<20) // Opening the key reports the failure.
 	block, _ := pem.Decode(data)
 	if block != nil && (block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED") {
-		return nil, nil
+		return nil, false, nil
 	}
-	return keystore.Open(name)
+	key, err = keystore.Open(name)
+	return key, true, err
 }

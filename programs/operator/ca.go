@@ -126,7 +126,10 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 				return nil, errors.New("the key's PKCS#11 module, token and PIN are not those of ca.key or ca.tokens")
 			}
 			key, err := keystore.Open(cfg.Path(name))
-			return &countingSigner{key, &c.signatures}, err
+			if err != nil {
+				return nil, err
+			}
+			return &countingSigner{key, &c.signatures}, nil
 		},
 		NewAuthority: func(chain []*x509.Certificate, key crypto.Signer) (*authority.Authority, error) {
 			return newAuthority(cfg, chain, key, func() string { return c.homeDomain.Load().(string) }, s.Now)
@@ -181,9 +184,10 @@ func checkCA(cfg *Config, now func() time.Time) error {
 		return err
 	}
 	key, err := keystore.Open(cfg.Path(cfg.CA.Key))
-	if err == nil {
-		_, err = newAuthority(cfg, chain, key, nil, now)
+	if err != nil {
+		return err
 	}
+	_, err = newAuthority(cfg, chain, key, nil, now)
 	return err
 }
 
@@ -214,8 +218,11 @@ func (c *issuingCAs) prepare(ctx context.Context, i *issuers.Issuer, force bool)
 	if _, _, err := signListener(i.Authority, c.listener.allHosts()); err != nil {
 		return err
 	}
-	if err := c.checkRegistered(ctx, i.Chain[0]); err != nil || slices.Contains(c.cfg.Disabled, "responders") {
+	if err := c.checkRegistered(ctx, i.Chain[0]); err != nil {
 		return err
+	}
+	if slices.Contains(c.cfg.Disabled, "responders") {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()

@@ -79,10 +79,11 @@ func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 		Summary: "Issue a token with which a network function proves its instance id."},
 		retryable(func(ctx context.Context, r acme.TokenRequest) (acme.Token, error) {
 			token, err := server.NewToken(ctx, r)
-			if err == nil {
-				admin.Target(ctx, "nf:"+r.NFInstanceID)
+			if err != nil {
+				return acme.Token{}, err
 			}
-			return token, err
+			admin.Target(ctx, "nf:"+r.NFInstanceID)
+			return token, nil
 		}))
 	env.ReplaceKeys["acme"] = server.ReplaceTokenKey
 	env.Go(server.Run)

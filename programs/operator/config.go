@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -140,8 +139,19 @@ func (c *Config) Check() error {
 				name, strings.Join(componentNames(), ", "))
 		}
 	}
-	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"),
-		checkAdminEndpoint(c.Admin.Endpoint), c.Audit.check())
+	if err := c.Outbound.Validate(); err != nil {
+		return err
+	}
+	if err := checkEndpoint(c.HTTPS, "https"); err != nil {
+		return err
+	}
+	if err := checkEndpoint(c.HTTP, "http"); err != nil {
+		return err
+	}
+	if err := checkAdminEndpoint(c.Admin.Endpoint); err != nil {
+		return err
+	}
+	return c.Audit.check()
 }
 
 // CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys. The trust policy

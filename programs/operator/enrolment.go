@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -96,23 +95,18 @@ func addCARoute[In, Out any](
 	}, retryable(do))
 }
 
-// describing returns a function that adds to a credential what only the running service knows.
-func describing(
-	ctx context.Context, env *component.Env, issuer *enroll.Service,
-) func(*enroll.Credential, error) (*enroll.Credential, error) {
-	return func(c *enroll.Credential, err error) (*enroll.Credential, error) {
-		if err != nil {
-			return nil, err
+// describeCredential adds to a credential what only the running service knows, and returns it.
+func describeCredential(
+	ctx context.Context, env *component.Env, issuer *enroll.Service, c *enroll.Credential,
+) *enroll.Credential {
+	c.ServiceURL = env.URL
+	if c.Status != enroll.CredentialRevoked {
+		c.Warning = issuer.Warning(ctx, c)
+		if c.Directory != "" {
+			c.DirectoryURL = acme.DirectoryURL(env.URL, c.Directory)
 		}
-		c.ServiceURL = env.URL
-		if c.Status != enroll.CredentialRevoked {
-			c.Warning = issuer.Warning(ctx, c)
-			if c.Directory != "" {
-				c.DirectoryURL = acme.DirectoryURL(env.URL, c.Directory)
-			}
-		}
-		return c, nil
 	}
+	return c
 }
 
 func mountCredentials(env *component.Env, issuer *enroll.Service) {
@@ -121,10 +115,11 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 		"Create a credential and return its secret.", false,
 		func(ctx context.Context, in enroll.CredentialSettings) (*enroll.Credential, error) {
 			credential, err := c.Add(ctx, in)
-			if err == nil {
-				admin.Target(ctx, "credential:"+credential.ID, describeSettings(credential.CredentialSettings))
+			if err != nil {
+				return nil, err
 			}
-			return describing(ctx, env, issuer)(credential, err)
+			admin.Target(ctx, "credential:"+credential.ID, describeSettings(credential.CredentialSettings))
+			return describeCredential(ctx, env, issuer, credential), nil
 		})
 	addCARoute(env, "enrolment/credentials/list", "enrolment-credential.list", "List credentials.", false,
 		func(ctx context.Context, in CredentialQuery) (admin.Page[*enroll.Credential], error) {
@@ -134,7 +129,11 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show",
 		"Return a credential without its secret.", false,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
-			return describing(ctx, env, issuer)(c.Get(ctx, admin.Named(ctx, "credential", in.ID, c.Get)))
+			credential, err := c.Get(ctx, admin.Named(ctx, "credential", in.ID, c.Get))
+			if err != nil {
+				return nil, err
+			}
+			return describeCredential(ctx, env, issuer, credential), nil
 		})
 	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update",
 		"Replace all settings of a credential.", true,
@@ -149,12 +148,20 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 				admin.Target(ctx, "credential:"+in.ID,
 					admin.Difference(old.CredentialSettings, in.CredentialSettings, "label"))
 			}
-			return describing(ctx, env, issuer)(c.Update(ctx, in.ID, in.CredentialSettings))
+			credential, err := c.Update(ctx, in.ID, in.CredentialSettings)
+			if err != nil {
+				return nil, err
+			}
+			return describeCredential(ctx, env, issuer, credential), nil
 		}))
 	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate",
 		"Replace the secret of a credential.", true,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
-			return describing(ctx, env, issuer)(c.Rotate(ctx, admin.Named(ctx, "credential", in.ID, c.Get)))
+			credential, err := c.Rotate(ctx, admin.Named(ctx, "credential", in.ID, c.Get))
+			if err != nil {
+				return nil, err
+			}
+			return describeCredential(ctx, env, issuer, credential), nil
 		})
 	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke",
 		"Revoke a credential and deactivate its accounts.", true,
@@ -206,14 +213,16 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 			return enroll.Record{}, err
 		}
 		found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: in.Serial, Issuer: in.Issuer}, "", 2)
-		if err == nil && len(found) == 0 {
-			err = reason.New(reason.CertificateNotIssued, "there is no certificate %x", serial)
-		} else if len(found) > 1 {
-			err = reason.New(reason.BadRequest, "the issuers %s and %s both have a certificate %x; use --issuer-id",
-				found[0].Issuer, found[1].Issuer, serial)
-		}
 		if err != nil {
 			return enroll.Record{}, err
+		}
+		if len(found) == 0 {
+			return enroll.Record{}, reason.New(reason.CertificateNotIssued, "there is no certificate %x", serial)
+		}
+		if len(found) > 1 {
+			return enroll.Record{}, reason.New(reason.BadRequest,
+				"the issuers %s and %s both have a certificate %x; use --issuer-id",
+				found[0].Issuer, found[1].Issuer, serial)
 		}
 		admin.Target(ctx, "certificate:"+found[0].Serial)
 		return withRevocation(ctx, env.Ledger, found[0]), nil
@@ -226,10 +235,13 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 		"Search the issued certificates, in the order of their expiry.", false,
 		func(ctx context.Context, in CertificateQuery) (admin.Page[enroll.Record], error) {
 			if strings.Contains(in.Device, "/") {
-				if id, err := deviceID(ctx, env, in.Device); err == nil {
+				id, err := deviceID(ctx, env, in.Device)
+				code, _ := reason.CodeOf(err)
+				switch {
+				case err == nil:
 					in.Device = hex.EncodeToString(id[:])
-				} else if code, _ := reason.CodeOf(err); code != reason.ClientNotPublished {
-					// A serial number may have a slash.
+				case code == reason.ClientNotPublished: // A serial number may have a slash.
+				default:
 					return admin.Page[enroll.Record]{}, err
 				}
 			}
@@ -285,8 +297,11 @@ func mountSigning(env *component.Env, issuer *enroll.Service, keeper *audittrail
 			serial := issued.Certificate.SerialNumber.Text(16)
 			admin.Target(ctx, "certificate:"+serial, "dns="+strings.Join(issued.Certificate.DNSNames, ","))
 			found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: serial}, "", 1)
+			if err != nil {
+				return r, err
+			}
 			if len(found) == 0 {
-				return r, cmp.Or(err, enroll.ErrPending)
+				return r, enroll.ErrPending
 			}
 			found[0].PEM += string(EncodeChain(issued.Intermediates()...))
 			return found[0], nil
@@ -301,11 +316,12 @@ func mountAccounts(env *component.Env, server *acme.Server) {
 		})
 	addCARoute(env, "acme/accounts/deactivate", "acme-account.deactivate", "Deactivate an ACME account.", true,
 		func(ctx context.Context, in IDRequest) (IDRequest, error) {
-			err := server.DeactivateAccount(ctx, in.ID)
-			if err == nil { // An unknown id may be a secret that an admin has pasted by mistake.
-				admin.Target(ctx, fmt.Sprintf("acme-account:%.64s", url.PathEscape(in.ID)))
+			if err := server.DeactivateAccount(ctx, in.ID); err != nil {
+				return in, err
 			}
-			return in, err
+			// Only a known id is recorded. An unknown one may be a secret that an admin has pasted by mistake.
+			admin.Target(ctx, fmt.Sprintf("acme-account:%.64s", url.PathEscape(in.ID)))
+			return in, nil
 		})
 }
 

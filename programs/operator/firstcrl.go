@@ -60,10 +60,13 @@ func (s *Service) followUnlogged(c *issuingCAs) {
 			defer stop()
 			daemon.Every(ctx, s.Log, what, interval, func(ctx context.Context) error {
 				done, err := step(ctx)
-				if done && err == nil {
+				if err != nil {
+					return err
+				}
+				if done {
 					stop()
 				}
-				return err
+				return nil
 			})
 		}
 		repeat(100*time.Millisecond, u.load)

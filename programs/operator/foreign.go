@@ -36,11 +36,8 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 		exists := func(ctx context.Context, name string) (any, error) { return nil, r.Check(ctx, name) }
 		return admin.Named(ctx, "foreign-ca", name, exists, details...)
 	}
-	// then records what a CA admits in the audit trail, and describes the CA if its change has succeeded.
-	then := func(ctx context.Context, ca foreign.CA, err error) (foreign.Status, error) {
-		if err != nil {
-			return foreign.Status{}, err
-		}
+	// describe records in the audit trail what a changed CA admits, and returns its status.
+	describe := func(ctx context.Context, ca foreign.CA) (foreign.Status, error) {
 		details := fmt.Sprintf("admit_all=%t crls=%q", ca.AdmitAll, fmt.Sprint(ca.CRLs))
 		for _, der := range ca.Certificates {
 			details += fmt.Sprintf(" certificate=%x", ledger.Sum(der))
@@ -48,14 +45,22 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 		return r.Status(ctx, target(ctx, ca.Name, details))
 	}
 	addCARoute(env, "foreign-cas/add", "foreign-ca.add", "Register the CA of a vendor outside the consortium.", false,
-		func(ctx context.Context, in foreign.CA) (foreign.Status, error) { return then(ctx, in, r.Add(ctx, in)) })
+		func(ctx context.Context, in foreign.CA) (foreign.Status, error) {
+			if err := r.Add(ctx, in); err != nil {
+				return foreign.Status{}, err
+			}
+			return describe(ctx, in)
+		})
 	addCARoute(env, "foreign-cas/update", "foreign-ca.update",
 		"Replace the registration of a foreign CA, and fetch its CRLs.", true,
 		admin.Guard(func(ctx context.Context, in ForeignUpdate) (any, error) {
 			old, err := r.Status(ctx, in.Name)
 			return old.CA, err
 		}, func(ctx context.Context, in ForeignUpdate) (foreign.Status, error) {
-			return then(ctx, in.CA, r.Update(ctx, in.CA, in.Revoke))
+			if err := r.Update(ctx, in.CA, in.Revoke); err != nil {
+				return foreign.Status{}, err
+			}
+			return describe(ctx, in.CA)
 		}))
 	addCARoute(env, "foreign-cas/show", "foreign-ca.show", "Return a foreign CA and the state of its CRLs.", false,
 		func(ctx context.Context, in ForeignName) (foreign.Status, error) {
@@ -83,11 +88,11 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 		})
 	addCARoute(env, "delivery-notes/remove", "delivery-note.remove", "Remove a delivery note.", true,
 		func(ctx context.Context, in ForeignName) (ForeignName, error) {
-			err := r.RemoveNote(ctx, target(ctx, in.CA), in.Note, in.Revoke)
-			if err == nil {
-				target(ctx, in.CA, fmt.Sprintf("note=%q", in.Note))
+			if err := r.RemoveNote(ctx, target(ctx, in.CA), in.Note, in.Revoke); err != nil {
+				return in, err
 			}
-			return in, err
+			target(ctx, in.CA, fmt.Sprintf("note=%q", in.Note))
+			return in, nil
 		})
 	env.Expires(func(ctx context.Context) []daemon.Expiry { return foreignExpiries(ctx, r, env.Now()) })
 }

@@ -133,8 +133,11 @@ func (s *Service) findBetterInstance(ctx context.Context, name string) (bool, er
 	_, err := s.Env.DB.ExecContext(ctx,
 		`DELETE FROM current_instances WHERE name = $1 OR ABS(`+databaseSeconds+` - seen) > $2`,
 		name, int64(3*compareInterval/time.Second))
-	if err != nil || current {
+	if err != nil {
 		return false, err
+	}
+	if current {
+		return false, nil
 	}
 	return store.Found(s.Env.DB.QueryRowContext(ctx, `SELECT 1 FROM current_instances LIMIT 1`), new(int))
 }

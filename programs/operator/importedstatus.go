@@ -103,11 +103,11 @@ func (s crlSource) State() (*crl.State, error) {
 // then lacks the newest revocations.
 func (o *ocspRelay) serveImported(w http.ResponseWriter, r *http.Request, q *question) bool {
 	c := o.checker.cas
-	unpublished := false
 	if q == nil || len(q.ids) > ocsp.DefaultMaxRequests || !c.State().Endorsed(q.issuer) {
 		return false
 	}
 	serials := make([]*big.Int, len(q.ids))
+	unpublished := false
 	for n, id := range q.ids {
 		published, _ := o.checker.mirrored(q.issuer.Chain[0], id.Serial) // After a failure, the database decides.
 		serials[n] = id.Serial

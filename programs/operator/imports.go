@@ -113,16 +113,20 @@ func (c *issuingCAs) importStatus(ctx context.Context, _ struct{}) (ImportStatus
 			ImportIssuer{chain[0].Raw, crlLayout(c.cfg, chain[0]).BaseURL + "/" + completeCRL})
 	}
 	locations, err := c.imported.Locations(ctx)
+	if err != nil {
+		return status, err
+	}
 	for _, l := range locations {
 		if u := c.describeLocation(ctx, l); !slices.Contains(status.URLs, u) {
 			status.URLs = append(status.URLs, u)
 		}
 	}
-	return status, err
+	return status, nil
 }
 
 func (c *issuingCAs) describeLocation(ctx context.Context, l imported.Location) ImportedURL {
-	out, u := ImportedURL{Kind: l.Kind, URL: l.URL}, l.HTTP()
+	out := ImportedURL{Kind: l.Kind, URL: l.URL}
+	u := l.HTTP()
 	if u == nil {
 		out.Problem = "the service speaks only HTTP"
 		return out
@@ -160,10 +164,13 @@ type reachedKey struct{}
 // reachesImports reports whether the routes pass a request for a URL on to serveImportedURL.
 func reachesImports(ctx context.Context, routes http.Handler, u *url.URL) (reached bool) {
 	ctx = context.WithValue(ctx, reachedKey{}, &reached)
-	if r, err := http.NewRequestWithContext(ctx, http.MethodHead, u.String(), http.NoBody); err == nil {
-		r.URL.Path, r.URL.RawPath = path.Clean("/"+u.Path), "" // A client follows the redirect to this path.
-		routes.ServeHTTP(&bufferedResponse{header: http.Header{}}, r)
+	r, err := http.NewRequestWithContext(ctx, http.MethodHead, u.String(), http.NoBody)
+	if err != nil {
+		return false
 	}
+	r.URL.Path = path.Clean("/" + u.Path) // A client follows the redirect to this path.
+	r.URL.RawPath = ""
+	routes.ServeHTTP(&bufferedResponse{header: http.Header{}}, r)
 	return reached
 }
 

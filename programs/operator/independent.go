@@ -34,11 +34,14 @@ func mountVendorRevocations(env *component.Env, issuer *enroll.Service) {
 			}
 		}
 		found, err := issuer.VendorRevocations(ctx, only, in.After, in.Size())
+		if err != nil {
+			return out, err
+		}
 		out = admin.NewPage(in.PageRequest, found, func(r enroll.VendorRevocation) string { return r.ID })
 		out.Items = slices.DeleteFunc(out.Items, func(r enroll.VendorRevocation) bool {
 			return in.Vendor != "" && r.Vendor != in.Vendor
 		})
-		return out, err
+		return out, nil
 	}
 	addCARoute(env, "vendor-revocations/list", "vendor-revocation.list",
 		"List the devices that are in use although their vendors have revoked or suspended them.", false, list)
@@ -63,9 +66,10 @@ func mountVendorRevocations(env *component.Env, issuer *enroll.Service) {
 		func() float64 {
 			ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 			defer cancel()
-			if n, err := issuer.CountVendorRevocations(ctx); err == nil {
-				return float64(n)
+			n, err := issuer.CountVendorRevocations(ctx)
+			if err != nil {
+				return math.NaN() // The check "database" reports the failure.
 			}
-			return math.NaN() // The check "database" reports the failure.
+			return float64(n)
 		}))
 }

@@ -39,10 +39,11 @@ func CheckIssuer(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now 
 		return err
 	}
 	a, err := newAuthority(cfg, chain, key, nil, now)
-	if err == nil {
-		u, _ := url.Parse(cfg.HTTPS.URL) // Config.Check has parsed it.
-		_, _, err = signListener(a, []string{u.Hostname()})
+	if err != nil {
+		return err
 	}
+	u, _ := url.Parse(cfg.HTTPS.URL) // Config.Check has parsed it.
+	_, _, err = signListener(a, []string{u.Hostname()})
 	return err
 }
 
@@ -73,11 +74,12 @@ func AddFirstCredential(
 ) (credential *enroll.Credential, _ error) {
 	event := audittrail.Event{Action: "enrolment-credential.add"}
 	err := Locally(ctx, cfg, now, event, func(d Database) (err error) {
-		if credential, err = d.Credentials.Add(ctx, settings); err == nil {
-			d.event.Target = "credential:" + credential.ID
-			d.event.Detail = describeSettings(credential.CredentialSettings)
+		if credential, err = d.Credentials.Add(ctx, settings); err != nil {
+			return err
 		}
-		return err
+		d.event.Target = "credential:" + credential.ID
+		d.event.Detail = describeSettings(credential.CredentialSettings)
+		return nil
 	})
 	return credential, err
 }

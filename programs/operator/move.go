@@ -37,10 +37,10 @@ func MoveDatabase(ctx context.Context, cfg *Config, file, to string, now func() 
 		return moved, err
 	}
 	content, err := os.ReadFile(file)
-	if err == nil {
-		content, err = replaceSetting(content, "database", to)
-	}
 	if err != nil {
+		return moved, err
+	}
+	if content, err = replaceSetting(content, "database", to); err != nil {
 		return moved, err
 	}
 	// The new file is written first, and put in place last. A folder that cannot be written thus leaves no copy behind.
@@ -63,8 +63,10 @@ func MoveDatabase(ctx context.Context, cfg *Config, file, to string, now func() 
 	next := *cfg
 	next.Database = to
 	event := audittrail.Event{Action: "database.move"}
-	err = locally(ctx, &next, now, &event, func(accounts.Config) error { return nil })
-	if err = errors.Join(err, os.Rename(old, old+MovedSuffix)); err != nil {
+	recordErr := locally(ctx, &next, now, &event, func(accounts.Config) error { return nil })
+	// The old file is out of date from now on, so it is set aside even if the audit record has failed.
+	renameErr := os.Rename(old, old+MovedSuffix)
+	if err := errors.Join(recordErr, renameErr); err != nil {
 		return moved, fmt.Errorf("the database has moved, but a last step failed: %w", err)
 	}
 	return moved, nil
@@ -77,21 +79,23 @@ func replaceSetting(object []byte, name, value string) ([]byte, error) {
 		return nil, err
 	}
 	for d.More() {
-		var old json.RawMessage
 		key, err := d.Token()
-		if err == nil {
-			err = d.Decode(&old)
-		}
 		if err != nil {
+			return nil, err
+		}
+		var old json.RawMessage
+		if err := d.Decode(&old); err != nil {
 			return nil, err
 		}
 		if key, _ := key.(string); strings.EqualFold(key, name) { // The decoder ignores case too.
 			var encoded bytes.Buffer
 			e := json.NewEncoder(&encoded)
 			e.SetEscapeHTML(false) // A URL has ampersands.
-			err := e.Encode(value)
+			if err := e.Encode(value); err != nil {
+				return nil, err
+			}
 			end := int(d.InputOffset())
-			return slices.Concat(object[:end-len(old)], bytes.TrimSpace(encoded.Bytes()), object[end:]), err
+			return slices.Concat(object[:end-len(old)], bytes.TrimSpace(encoded.Bytes()), object[end:]), nil
 		}
 	}
 	return nil, fmt.Errorf("the configuration has no setting %s", name)

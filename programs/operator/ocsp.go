@@ -264,7 +264,7 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 				for _, i := range inUse() {
 					if c.delegation(i).due(env.Now(), c.audience()) {
 						_, err := c.renewResponders(ctx, i)
-						failed = errors.Join(failed, err)
+						failed = errors.Join(failed, err) // One issuer's failure must not hold up the others.
 					}
 				}
 				return failed
@@ -301,16 +301,18 @@ func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*r
 		Key:     i.Key,
 		Now:     c.env.Now,
 	})
-	if err == nil {
-		err = report.Err()
-		if err == nil || own.failures.Load() >= quickRetries && len(report.Failures) < report.Nodes {
-			own.until.Store(report.NotAfter.Unix())
-		}
-	}
 	if err != nil {
 		own.failures.Add(1)
 		return report, fmt.Errorf("issuer %s: %w", i.ID, err)
 	}
+	if err := report.Err(); err != nil {
+		if own.failures.Load() >= quickRetries && len(report.Failures) < report.Nodes {
+			own.until.Store(report.NotAfter.Unix())
+		}
+		own.failures.Add(1)
+		return report, fmt.Errorf("issuer %s: %w", i.ID, err)
+	}
+	own.until.Store(report.NotAfter.Unix())
 	own.failures.Store(0)
 	own.audience.Store(to)
 	own.renewed.Store(c.env.Now().Unix())

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -190,24 +189,32 @@ func (j *ocspChecker) status(
 
 // published reports whether the service knows that a certificate is on the log. The journal knows it before the mirror.
 func (j *ocspChecker) published(ctx context.Context, ca *x509.Certificate, serial *big.Int) (bool, error) {
-	found, err := j.mirrored(ca, serial)
+	found, mirrorErr := j.mirrored(ca, serial)
 	if found {
 		return true, nil
 	}
-	issued, missing := j.journal.Certificate(ctx, serial)
-	if _, refused := reason.CodeOf(missing); refused || errors.Is(missing, enroll.ErrNotFound) ||
-		missing == nil && issued.Imported {
+	issued, err := j.journal.Certificate(ctx, serial)
+	if _, refused := reason.CodeOf(err); refused || errors.Is(err, enroll.ErrNotFound) {
+		return false, mirrorErr
+	}
+	if err != nil {
 		return false, err
 	}
-	return missing == nil && bytes.Equal(issued.Certificate.AuthorityKeyId, ca.SubjectKeyId), cmp.Or(missing, err)
+	if issued.Imported {
+		return false, mirrorErr
+	}
+	return bytes.Equal(issued.Certificate.AuthorityKeyId, ca.SubjectKeyId), mirrorErr
 }
 
 // mirrored reports whether the mirror has a certificate.
 func (j *ocspChecker) mirrored(ca *x509.Certificate, serial *big.Int) (found bool, _ error) {
 	err := j.mirror.Read(func(s *mirror.State) error {
 		value, err := s.Get(serialsHook, serialKey(ledger.Sum(ca.RawSubjectPublicKeyInfo), serial))
+		if err != nil {
+			return err
+		}
 		found = value != nil
-		return err
+		return nil
 	})
 	return found, err
 }

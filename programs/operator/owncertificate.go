@@ -111,11 +111,12 @@ func (c *ownCertificate) renew(state *issuers.State) (failures error) {
 		next.tls.Certificate = append(next.tls.Certificate, cert.Raw)
 	}
 	for _, i := range c.furtherIssuers(state) {
-		if cert, err := c.certify(i.Authority, key.Public(), ownValidity); err != nil {
+		cert, err := c.certify(i.Authority, key.Public(), ownValidity)
+		if err != nil {
 			failures = errors.Join(failures, fmt.Errorf("issuer %s: %w", i.ID, err))
-		} else {
-			add(cert, i)
+			continue
 		}
+		add(cert, i)
 	}
 	c.current = next
 	return failures

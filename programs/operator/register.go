@@ -79,16 +79,24 @@ func RegisterAt(ctx context.Context, c *client.Client, cfg *Config, admins Admin
 		return input.Usage(fmt.Errorf("%s has a quota of %d certificates per day and %d in total, so its service could issue none; raise it with quorate org update --quota-day N --quota-total N",
 			r.org.Name, r.org.QuotaDay, r.org.QuotaTotal))
 	}
-	chain, chainErr := input.ReadChain(cfg.Path(cfg.CA.Chain))
-	caKey, caErr := keystore.Open(cfg.Path(cfg.CA.Key))
-	serviceKey, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
-	if err := cmp.Or(chainErr, caErr, err); err != nil {
+	chain, err := input.ReadChain(cfg.Path(cfg.CA.Chain))
+	if err != nil {
 		return input.Usage(err)
 	}
-	domain, err := readHomeDomain(ctx, r.client, r.org.ID, "")
-	if err == nil {
-		err = r.register(ctx, &ledger.CA{Certificate: chain[0].Raw, Coverage: ledger.AllDomains}, caKey, serviceKey)
+	caKey, err := keystore.Open(cfg.Path(cfg.CA.Key))
+	if err != nil {
+		return input.Usage(err)
 	}
+	serviceKey, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
+	if err != nil {
+		return input.Usage(err)
+	}
+
+	domain, err := readHomeDomain(ctx, r.client, r.org.ID, "")
+	if err != nil {
+		return err
+	}
+	err = r.register(ctx, &ledger.CA{Certificate: chain[0].Raw, Coverage: ledger.AllDomains}, caKey, serviceKey)
 	if err != nil {
 		return err
 	}
@@ -191,7 +199,7 @@ func RegisterIssuer(
 // register submits the registrations that the ledger lacks, in one transaction. The CA has its certificate and what
 // it covers. It may be nil, and so may the service key.
 func (r *registrar) register(ctx context.Context, ca *ledger.CA, caKey, serviceKey crypto.Signer) error {
-	caBody, err := r.caRegistration(ctx, ca, caKey)
+	caBody, newCA, err := r.caRegistration(ctx, ca, caKey)
 	if err != nil {
 		return fmt.Errorf("registering the CA: %w", err)
 	}
@@ -201,7 +209,7 @@ func (r *registrar) register(ctx context.Context, ca *ledger.CA, caKey, serviceK
 			return fmt.Errorf("registering the service key: %w", err)
 		}
 	}
-	if caBody != nil {
+	if newCA {
 		bodies = slices.Insert(bodies, 0, caBody)
 	}
 	if len(bodies) == 0 {
@@ -221,7 +229,7 @@ func (r *registrar) register(ctx context.Context, ca *ledger.CA, caKey, serviceK
 		if v.Code.OK() {
 			continue
 		}
-		if i == 0 && caBody != nil {
+		if i == 0 && newCA {
 			return reason.New(v.Code, "the ledger refused the CA")
 		}
 		return reason.New(v.Code, "the ledger refused the service key")
@@ -229,27 +237,33 @@ func (r *registrar) register(ctx context.Context, ca *ledger.CA, caKey, serviceK
 	return nil
 }
 
-// caRegistration completes and returns the operation that registers a CA. It returns nil if the CA is nil or
+// caRegistration completes and returns the operation that registers a CA. needed is false if the CA is nil or
 // registered, so a limit that the admins have set stays.
-func (r *registrar) caRegistration(ctx context.Context, op *ledger.CA, key crypto.Signer) ([]byte, error) {
+func (r *registrar) caRegistration(
+	ctx context.Context, op *ledger.CA, key crypto.Signer,
+) (body []byte, needed bool, _ error) {
 	if op == nil {
-		return nil, nil
+		return nil, false, nil
 	}
 	signer, _, err := input.SignerOf(key, nil)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	op.Owner, op.Alg = r.org.ID, signer.Alg()
+	op.Owner = r.org.ID
+	op.Alg = signer.Alg()
 	registered, err := r.client.Registry().Authorities(ctx)
-	if err != nil || slices.ContainsFunc(registered, func(a client.Authority) bool {
-		return a.ID == ledger.Sum(op.Certificate) && a.Owner == op.Owner && !a.Retired()
-	}) {
-		return nil, err
+	if err != nil {
+		return nil, false, err
+	}
+	for _, a := range registered {
+		if a.ID == ledger.Sum(op.Certificate) && a.Owner == op.Owner && !a.Retired() {
+			return nil, false, nil
+		}
 	}
 	if op.Possession, err = signer.SignCOSE(ledger.CAMessage(op.Owner, op.Certificate)); err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	return ledger.EncodeBody(ledger.OpCA, op), nil
+	return ledger.EncodeBody(ledger.OpCA, op), true, nil
 }
 
 // keyRegistration returns the operation that registers the service key with the organisation's quotas and its
@@ -261,20 +275,27 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][
 		return nil, err
 	}
 	known, err := r.client.Registry().Key(ctx, signer.KeyID())
-	if err == nil && (known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0) {
-		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
-	}
-	if err == nil && known.Line.Rights&ledger.RightCall != 0 && r.terms == nil {
-		return r.missingAccess(ctx, signer.KeyID())
-	}
-	if !errors.Is(err, ledger.ErrNotFound) {
+	switch {
+	case errors.Is(err, ledger.ErrNotFound): // The key is new.
+	case err != nil:
 		return nil, err
+	case known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0:
+		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
+	case known.Line.Rights&ledger.RightCall != 0 && r.terms == nil:
+		return r.missingAccess(ctx, signer.KeyID())
+	default:
+		return nil, nil // The registered key needs no operations.
 	}
+
 	op := ledger.LineKey{Rights: ledger.ServiceRights(r.org.Roles), QuotaDay: ledger.OwnerQuota,
 		QuotaTotal: ledger.OwnerQuota}
 	op.Calls, op.Roles = access.Standard(r.org.Roles)
-	op = *cmp.Or(r.terms, &op)
-	op.Owner, op.SPKI, op.Alg = r.org.ID, spki, signer.Alg()
+	if r.terms != nil {
+		op = *r.terms
+	}
+	op.Owner = r.org.ID
+	op.SPKI = spki
+	op.Alg = signer.Alg()
 	if op.Possession, err = signer.SignCOSE(ledger.PossessionMessage(op.Owner, spki)); err != nil {
 		return nil, err
 	}
@@ -287,14 +308,20 @@ func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies 
 	get := record.GetterOf(ctx, r.client)
 	addIfAbsent := func(name string, kind record.Kind, recordKey, body []byte) error {
 		rec, err := get(kind, recordKey)
-		if err != nil || rec != nil {
+		if err != nil {
 			return err
 		}
+		if rec != nil {
+			return nil
+		}
 		deployed, err := record.ReadContract(get, name)
+		if err != nil {
+			return err
+		}
 		if deployed != nil {
 			bodies = append(bodies, body)
 		}
-		return err
+		return nil
 	}
 	calls, roles := access.Standard(r.org.Roles)
 	for _, c := range calls {

@@ -126,7 +126,8 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 			env.HTTPS = http.NewServeMux()
 			env.HTTP = http.NewServeMux()
 		}
-		env.Settings, env.Logger = cfg.Components[c.name], s.Log.With("component", c.name)
+		env.Settings = cfg.Components[c.name]
+		env.Logger = s.Log.With("component", c.name)
 		if err := c.mount(ctx, &env); err != nil {
 			return fmt.Errorf("starting the component %s: %w", c.name, err)
 		}
@@ -140,8 +141,10 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	}
 	s.Go(s.correctDates)
 	// These listeners open last, so that no client sees a service with only some of its routes.
-	err = errors.Join(h.Listen(cfg.HTTPS, escapeOCSP(s.Env.HTTPS)), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP)))
-	if err != nil {
+	if err := h.Listen(cfg.HTTPS, escapeOCSP(s.Env.HTTPS)); err != nil {
+		return err
+	}
+	if err := h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP)); err != nil {
 		return err
 	}
 	if _, err = h.certificate.get(); errors.Is(err, errNoSigner) {
@@ -163,7 +166,10 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	}
 	s.checkKey("service_signer", func() crypto.Signer { return key })
 	nodes := newNodeClient(time.Minute, s.dial)
-	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
+	s.OnClose(func() error {
+		nodes.CloseIdleConnections()
+		return nil
+	})
 	if s.Policy, err = openPolicy(cfg, nodes, env.Now, env.Logger); err != nil {
 		return err
 	}
@@ -298,7 +304,8 @@ func LedgerClient(nodes []string, policyFile string, via *http.Client, now func(
 		return nil, err
 	}
 	cfg := ledgerConfig(nodes, via, now)
-	cfg.Policy, cfg.Channel = policy, path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
+	cfg.Policy = policy
+	cfg.Channel = path.Base(path.Dir(policy.Origin)) // An origin is CONSORTIUM/CHANNEL/NUMBER.
 	return client.New(cfg)
 }
 

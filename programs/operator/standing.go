@@ -110,14 +110,19 @@ func readContracts(
 	get record.Getter, id ledger.Hash, key *record.RegisteredKey, contracts []string,
 ) (s contractStatus, _ error) {
 	for _, name := range contracts {
-		var right record.CallRight
-		var roles []record.Appointment
 		deployed, err := record.ReadContract(get, name)
-		_, rightErr := get.Into(record.KindCallRight, record.CallRightKey(id, name), &right)
-		_, rolesErr := get.Into(record.KindRoles, record.RolesKey(name, id, key.Owner), &roles)
-		switch err := errors.Join(err, rightErr, rolesErr); {
-		case err != nil:
+		if err != nil {
 			return s, err
+		}
+		var right record.CallRight
+		if _, err := get.Into(record.KindCallRight, record.CallRightKey(id, name), &right); err != nil {
+			return s, err
+		}
+		var roles []record.Appointment
+		if _, err := get.Into(record.KindRoles, record.RolesKey(name, id, key.Owner), &roles); err != nil {
+			return s, err
+		}
+		switch {
 		case deployed == nil:
 			s.missing = append(s.missing, name)
 		case deployed.Paused:

@@ -70,17 +70,17 @@ func (s TemplateSource) details() string {
 
 func mountTemplates(env *component.Env, issuer *enroll.Service) {
 	c := issuer.Catalog()
-	// then names a template in the audit trail, and describes it if a change has succeeded.
-	then := func(ctx context.Context, name string, err error, details ...string) (catalog.Template, error) {
-		if err != nil {
-			admin.Named(ctx, "template", name, c.Template)
-			return catalog.Template{}, err
-		}
-		return c.Template(ctx, admin.Named(ctx, "template", name, c.Template, details...))
+	// target names a template in the audit trail, if it exists, and returns its name.
+	target := func(ctx context.Context, name string, details ...string) string {
+		return admin.Named(ctx, "template", name, c.Template, details...)
 	}
 	addCARoute(env, "templates/add", "template.add", "Check and add a template.", false,
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
-			return then(ctx, in.Name, c.Add(ctx, in.Definition, in.File), in.details())
+			if err := c.Add(ctx, in.Definition, in.File); err != nil {
+				target(ctx, in.Name)
+				return catalog.Template{}, err
+			}
+			return c.Template(ctx, target(ctx, in.Name, in.details()))
 		})
 	addCARoute(env, "templates/update", "template.update",
 		"Replace the text, the validity or the key types of a template.", false,
@@ -88,18 +88,29 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 			old, err := c.Template(ctx, in.Name)
 			return old.Keys, err
 		}, func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
-			t, err := then(ctx, in.Name, c.Update(ctx, in.Definition, in.File), in.details())
-			if err == nil {
-				t.Warning = issuer.TemplateWarning(ctx, in.Name)
+			if err := c.Update(ctx, in.Definition, in.File); err != nil {
+				target(ctx, in.Name)
+				return catalog.Template{}, err
 			}
-			return t, err
+			t, err := c.Template(ctx, target(ctx, in.Name, in.details()))
+			if err != nil {
+				return catalog.Template{}, err
+			}
+			t.Warning = issuer.TemplateWarning(ctx, in.Name)
+			return t, nil
 		}))
 	addCARoute(env, "templates/default", "template.default", "Choose the template for the devices of a profile.", false,
 		func(ctx context.Context, in TemplateDefault) (catalog.Template, error) {
-			return then(ctx, in.Name, c.SetDefault(ctx, in.Profile, in.Name), fmt.Sprintf("profile=%.32q", in.Profile))
+			if err := c.SetDefault(ctx, in.Profile, in.Name); err != nil {
+				target(ctx, in.Name)
+				return catalog.Template{}, err
+			}
+			return c.Template(ctx, target(ctx, in.Name, fmt.Sprintf("profile=%.32q", in.Profile)))
 		})
 	addCARoute(env, "templates/show", "template.show", "Return a template.", false,
-		func(ctx context.Context, in TemplateName) (catalog.Template, error) { return then(ctx, in.Name, nil) })
+		func(ctx context.Context, in TemplateName) (catalog.Template, error) {
+			return c.Template(ctx, target(ctx, in.Name))
+		})
 	addCARoute(env, "templates/list", "template.list", "List the templates, without their texts.", false,
 		func(ctx context.Context, in admin.PageRequest) (admin.Page[catalog.Template], error) {
 			found, err := c.Templates(ctx, in.After, in.Size())
@@ -107,7 +118,7 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 		})
 	addCARoute(env, "templates/remove", "template.remove", "Remove a template that nothing uses.", false,
 		func(ctx context.Context, in TemplateName) (TemplateName, error) {
-			return in, c.Remove(ctx, admin.Named(ctx, "template", in.Name, c.Template))
+			return in, c.Remove(ctx, target(ctx, in.Name))
 		})
 	addCARoute(env, "templates/render", "template.render",
 		"Describe the certificate that a template gives, without signing it.", false,
@@ -189,16 +200,18 @@ func render(
 	case in.Device == "":
 		err = reason.New(reason.BadRequest, "name a template or a device")
 	}
-	var device ledger.Hash
-	if err == nil && in.Device != "" {
-		device, err = deviceID(ctx, env, in.Device)
-	}
 	if err != nil {
 		return out, err
 	}
+	var device ledger.Hash
+	if in.Device != "" {
+		if device, err = deviceID(ctx, env, in.Device); err != nil {
+			return out, err
+		}
+	}
 	cert, err := issuer.Render(ctx, program, device, in.Names)
 	if code, _ := reason.CodeOf(err); code == reason.ClientNotPublished {
-		err = reason.New(code, "the device %s is not published", in.Device)
+		return out, reason.New(code, "the device %s is not published", in.Device)
 	}
 	if err != nil {
 		return out, err

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -121,12 +120,18 @@ func (s *Service) checkUniting(ctx context.Context, cfg *Config) error {
 // It writes nothing to either ledger, so it can be repeated at any step.
 func (s *Service) Drain(ctx context.Context) error {
 	others, err := s.cas.OtherInstances(ctx)
+	if err != nil {
+		return err
+	}
 	if len(others) > 0 {
 		return fmt.Errorf("another instance has used the database in the last 30 seconds; stop %s",
 			strings.Join(others, " and "))
 	}
 	// An old backup lacks revocations.
-	if err := cmp.Or(err, s.Keeper.Anchor(ctx), s.Keeper.Err()); err != nil {
+	if err := s.Keeper.Anchor(ctx); err != nil {
+		return err
+	}
+	if err := s.Keeper.Err(); err != nil {
 		return err
 	}
 	// These keys must sign again.
@@ -215,12 +220,18 @@ func (s *Service) CheckSwitch(ctx context.Context) error {
 // ledger, where it publishes all valid certificates and foreign devices at once. It reads the quotas through on.
 func (s *Service) checkKeyQuota(ctx context.Context, on *client.Client) error {
 	var n uint64
-	countErr := s.Env.DB.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM foreign_devices) + count(*)
+	err := s.Env.DB.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM foreign_devices) + count(*)
 		FROM enroll_requests WHERE refusal + revoked = 0 AND (state <> 'published' OR not_after > $1)`,
 		s.Now().UnixMilli()).Scan(&n)
-	key, err := on.Registry().Key(ctx, s.Env.ServiceKey.KeyID())
-	if err := cmp.Or(countErr, err); err != nil || key.Line == nil || n <= min(key.Line.QuotaDay, key.Line.QuotaTotal) {
+	if err != nil {
 		return err
+	}
+	key, err := on.Registry().Key(ctx, s.Env.ServiceKey.KeyID())
+	if err != nil {
+		return err
+	}
+	if key.Line == nil || n <= min(key.Line.QuotaDay, key.Line.QuotaTotal) {
+		return nil
 	}
 	return fmt.Errorf("the service key must publish up to %d certificates and devices again, which its quota does not allow; register a key with a higher --quota-day and --quota-total, and name it in ledger.service_key", n)
 }
@@ -230,10 +241,16 @@ func (s *Service) checkKeyQuota(ctx context.Context, on *client.Client) error {
 func (s *Service) keyTerms(ctx context.Context, orgRoles uint64) (*ledger.LineKey, error) {
 	id := s.Env.ServiceKey.KeyID()
 	contracts := s.Env.Ledger.Contracts()
-	key, keyErr := s.Env.Ledger.Registry().Key(ctx, id)
+	key, err := s.Env.Ledger.Registry().Key(ctx, id)
+	if err != nil {
+		return nil, err
+	}
 	rights, err := contracts.CallRights(ctx, id)
-	if err := cmp.Or(keyErr, err); err != nil || key.Line == nil {
-		return nil, cmp.Or(err, errors.New("it is not a service key"))
+	if err != nil {
+		return nil, err
+	}
+	if key.Line == nil {
+		return nil, errors.New("it is not a service key")
 	}
 	terms := &ledger.LineKey{Rights: key.Line.Rights & ledger.ServiceRights(orgRoles), Profiles: key.Line.Profiles,
 		QuotaDay: key.Line.QuotaDay, QuotaTotal: key.Line.QuotaTotal, Expires: key.Line.Expires}
@@ -268,14 +285,27 @@ func (s *Service) RegisterThere(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	serviceKey, keyErr := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
-	old, oldErr := s.Env.Ledger.Registry().Authorities(ctx)
-	before, orgErr := registrarAt(ctx, s.Env.Ledger, cfg.Organisation.Name, Admins{}, s.Now)
-	here, hereErr := s.Env.Ledger.Registry().Namespaces(ctx)
-	there, err := to.Ledger.Registry().Namespaces(ctx)
-	if err := cmp.Or(keyErr, oldErr, orgErr, hereErr, err); err != nil {
+	serviceKey, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
+	if err != nil {
 		return err
 	}
+	old, err := s.Env.Ledger.Registry().Authorities(ctx)
+	if err != nil {
+		return err
+	}
+	before, err := registrarAt(ctx, s.Env.Ledger, cfg.Organisation.Name, Admins{}, s.Now)
+	if err != nil {
+		return err
+	}
+	here, err := s.Env.Ledger.Registry().Namespaces(ctx)
+	if err != nil {
+		return err
+	}
+	there, err := to.Ledger.Registry().Namespaces(ctx)
+	if err != nil {
+		return err
+	}
+
 	for _, i := range s.cas.State().Issuers {
 		n := slices.IndexFunc(old, func(a client.Authority) bool { return a.ID == ledger.Sum(i.Chain[0].Raw) })
 		if n < 0 || i.Key == nil || old[n].Registered.Countersigned(&before.org.Org) {
@@ -290,10 +320,14 @@ func (s *Service) RegisterThere(ctx context.Context) error {
 			return fmt.Errorf("issuer %s: %w", i.ID, err)
 		}
 	}
+
 	// An earlier run may have registered the key, or the admins may have replaced a revoked one.
 	registered, err := to.checkServiceKey(ctx, s.Env.ServiceKey.KeyID(), s.Now())
-	if err != nil || registered {
+	if err != nil {
 		return err
+	}
+	if registered {
+		return nil
 	}
 	r.terms, err = s.keyTerms(ctx, r.org.Roles)
 	if errors.Is(err, ledger.ErrNotFound) {
@@ -375,8 +409,11 @@ func switchMirror(cfg *Config) error {
 	current := cfg.StatePath(MirrorName)
 	next := cfg.StatePath(nextMirrorName)
 	waiting, err := disk.Exists(next)
-	if err != nil || !waiting {
+	if err != nil {
 		return err
+	}
+	if !waiting {
+		return nil
 	}
 	if err := os.RemoveAll(current); err != nil {
 		return err
@@ -388,13 +425,19 @@ func switchMirror(cfg *Config) error {
 func switchDatabase(t *store.Tx, to *Destination) error {
 	var stage string
 	_, err := t.Row(`SELECT stage FROM ledger_moves WHERE destination = $1`, []any{to.Organisation.String()}, &stage)
-	if err != nil || stage == stageSwitched {
+	if err != nil {
 		return err
+	}
+	if stage == stageSwitched {
+		return nil
 	}
 	if stage != stageCopied {
 		return errors.New(`its certificates are not copied yet; if it was lost or restored, follow "If the machine is lost" in docs/guides/uniting.md`)
 	}
 	chains, err := store.Collect(t.Context(), t, store.Single[[]byte], `SELECT chain FROM issuers`)
+	if err != nil {
+		return err
+	}
 	for _, der := range chains {
 		chain, err := x509.ParseCertificates(der)
 		if len(chain) == 0 {
@@ -405,5 +448,5 @@ func switchDatabase(t *store.Tx, to *Destination) error {
 	enroll.Switch(t)
 	t.Change(`UPDATE member_set SET number = 0`)
 	t.Change(`UPDATE ledger_moves SET stage = $1`, stageSwitched)
-	return err
+	return nil
 }

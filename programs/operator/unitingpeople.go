@@ -4,7 +4,6 @@ package operator
 // its identity data again by itself: its issuer and token keys, its number ranges and its status list.
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -42,8 +41,11 @@ func (s *Service) copyIdentities(ctx context.Context, there *mirror.Mirror) erro
 	var subscribers, clients, credentials int64
 	err := env.DB.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM persons), (SELECT count(*) FROM oidc_clients),
 		(SELECT count(did) FROM credentials)`).Scan(&subscribers, &clients, &credentials)
-	if err != nil || subscribers+clients == 0 {
+	if err != nil {
 		return err
+	}
+	if subscribers+clients == 0 {
+		return nil
 	}
 	if slices.Contains(cfg.Disabled, "persons") { // The mirror then lacks the contracts, and would confirm nobody.
 		return input.Usage(fmt.Errorf(`the database has %d people and %d apps; take "persons" off "disabled" in quorate.json, and repeat the command`, subscribers, clients))
@@ -63,9 +65,13 @@ func (s *Service) copyPeople(ctx context.Context, d *Destination, there *mirror.
 			Operator: env.Organisation.Name, Contracts: []string{login.PersonsContract, apps.Contract},
 			MaxAge: math.MaxInt64})
 	}
-	from, to := connect(env.Ledger, env.Mirror), connect(d.Ledger, there)
+	from := connect(env.Ledger, env.Mirror)
+	to := connect(d.Ledger, there)
 	people, err := person.New(person.Config{DB: env.DB, Ledger: from, Consortium: persons.Consortium(env.Ledger)})
-	if err := cmp.Or(err, from.Refresh(ctx)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := from.Refresh(ctx); err != nil {
 		return err
 	}
 	if err := oidc.CopyApps(ctx, env.DB, from, to); err != nil {
@@ -95,9 +101,12 @@ func switchIdentities(ctx context.Context, cfg *Config, db *store.DB) error {
 }
 
 func continueTrail(ctx context.Context, cfg *Config, db *store.DB, vault *secrets.Store) error {
-	key, _, keyErr := input.SignerOf(keystore.Open(cfg.Path(cfg.Ledger.ServiceKey)))
+	key, _, err := input.SignerOf(keystore.Open(cfg.Path(cfg.Ledger.ServiceKey)))
+	if err != nil {
+		return err
+	}
 	trail, err := audittrail.New(ctx, audittrail.Config{DB: db, Secrets: vault})
-	if err := cmp.Or(keyErr, err); err != nil {
+	if err != nil {
 		return err
 	}
 	err = trail.Continue(ctx, cfg.Destination.Archive, audittrail.KeeperConfig{

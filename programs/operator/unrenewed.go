@@ -38,8 +38,11 @@ func mountUnrenewed(env *component.Env, issuer *enroll.Service) {
 		now := env.Now()
 		filter := enroll.CertificateFilter{Unrenewed: true, DueBy: now, ExpiresBefore: now.Add(Soon)}
 		found, err := issuer.Search(ctx, filter, "", MaxUnrenewed)
-		if len(found) == 0 {
+		if err != nil {
 			return Unrenewed{}, err
+		}
+		if len(found) == 0 {
+			return Unrenewed{}, nil
 		}
 		first := found[0].NotAfter
 		return Unrenewed{Count: len(found), First: first, Urgent: first.Sub(now) <= Urgent}, nil

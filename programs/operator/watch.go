@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -120,8 +119,11 @@ func askStatus(
 	ctx context.Context, c *client.Client, read func(context.Context, *client.Client) (*ledgerStatus, error),
 ) (*ledgerStatus, error) {
 	first, err := read(ctx, c)
-	if err != nil || len(first.faults) == 0 {
-		return first, err
+	if err != nil {
+		return nil, err
+	}
+	if len(first.faults) == 0 {
+		return first, nil
 	}
 	nodes := c.Each()
 	if len(nodes) == 1 {
@@ -152,20 +154,37 @@ func readStatus(
 	get := record.GetterOf(ctx, node)
 	key := new(record.RegisteredKey)
 	org := new(record.Org)
-	if _, err := get.Into(record.KindRegistry, id[:], key); err != nil || key.Line == nil {
-		return &ledgerStatus{faults: map[string]error{keyCheck: errors.New("the service key is not registered")}}, err
+	if _, err := get.Into(record.KindRegistry, id[:], key); err != nil {
+		return nil, err
+	}
+	if key.Line == nil {
+		return &ledgerStatus{faults: map[string]error{keyCheck: errors.New("the service key is not registered")}}, nil
 	}
 	if _, err := get.Into(record.KindOrg, key.Owner[:], org); err != nil {
 		return nil, err
 	}
-	ca, caKey, caErr := readCA(get, issuer)
-	ofKey, keyErr := quota.OfKey(get, id, key, org.Name, now)
-	ofOrg, orgErr := quota.OfOrganisation(get, key.Owner, org, org.Name, now)
-	used, usedErr := quota.UsedAllowance(ctx, node, key.Owner, org, now)
-	called, calledErr := readContracts(get, id, key, contracts)
-	if err := errors.Join(caErr, keyErr, orgErr, usedErr, calledErr); err != nil {
+
+	ca, caKey, err := readCA(get, issuer)
+	if err != nil {
 		return nil, err
 	}
+	ofKey, err := quota.OfKey(get, id, key, org.Name, now)
+	if err != nil {
+		return nil, err
+	}
+	ofOrg, err := quota.OfOrganisation(get, key.Owner, org, org.Name, now)
+	if err != nil {
+		return nil, err
+	}
+	used, err := quota.UsedAllowance(ctx, node, key.Owner, org, now)
+	if err != nil {
+		return nil, err
+	}
+	called, err := readContracts(get, id, key, contracts)
+	if err != nil {
+		return nil, err
+	}
+
 	allowance := daemon.Quota{Kind: "organisation_bytes", Name: org.Name, Used: used, Limit: org.Allowance()}
 	status := &ledgerStatus{quotas: append(slices.Concat(ofOrg, ofKey), allowance)}
 	if key.Line.Expires != 0 {
@@ -173,7 +192,7 @@ func readStatus(
 	}
 	status.faults = map[string]error{
 		keyCheck:       checkKey(key, org, now),
-		issuanceCheck:  cmp.Or(checkOrganisation(org), checkIssuingCA(ca, caKey, org), checkQuotas(status.quotas)),
+		issuanceCheck:  checkIssuance(org, ca, caKey, status.quotas),
 		contractsCheck: called.checkAvailable(),
 		rightsCheck:    called.checkRights(),
 	}
@@ -181,15 +200,32 @@ func readStatus(
 	return status, nil
 }
 
+// checkIssuance returns the first cause for which the ledger would refuse a certificate from the CA.
+func checkIssuance(org *record.Org, ca *record.CA, caKey *record.RegisteredKey, quotas []daemon.Quota) error {
+	if err := checkOrganisation(org); err != nil {
+		return err
+	}
+	if err := checkIssuingCA(ca, caKey, org); err != nil {
+		return err
+	}
+	return checkQuotas(quotas)
+}
+
 // readCA returns the records of a CA certificate and of its key. They are nil if the CA is not registered.
 func readCA(get record.Getter, id ledger.Hash) (*record.CA, *record.RegisteredKey, error) {
 	ca := new(record.CA)
-	key := new(record.RegisteredKey)
-	if found, err := get.Into(record.KindCA, id[:], ca); !found || err != nil {
+	found, err := get.Into(record.KindCA, id[:], ca)
+	if err != nil {
 		return nil, nil, err
 	}
-	_, err := get.Into(record.KindRegistry, ca.Key[:], key)
-	return ca, key, err
+	if !found {
+		return nil, nil, nil
+	}
+	key := new(record.RegisteredKey)
+	if _, err := get.Into(record.KindRegistry, ca.Key[:], key); err != nil {
+		return nil, nil, err
+	}
+	return ca, key, nil
 }
 
 // followHomeDomain gives the CAs the home domain of the operator's first PLMN, as soon as it has one.

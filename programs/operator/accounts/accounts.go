@@ -161,11 +161,12 @@ func (s *Store) change(ctx context.Context, edit func(*list) error) error {
 			VALUES (1, $1, $2)
 			ON CONFLICT (id) DO UPDATE SET version = $1, list = $2 WHERE admins.version = $3`,
 			l.Version, data, version))
+		if err != nil {
+			return err
+		}
 		if stored {
 			_, _, _ = s.read(ctx) // This only remembers the new version.
-		}
-		if stored || err != nil {
-			return err
+			return nil
 		}
 	}
 }

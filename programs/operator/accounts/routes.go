@@ -151,10 +151,13 @@ func (s *Store) add(ctx context.Context, c Change) (out Credential, err error) {
 		if len(l.Accounts) >= maxAdmins {
 			return reason.New(reason.BadRequest, "the service has reached its limit of %d admins", maxAdmins)
 		}
+		if err := MayManage(caller, added); err != nil {
+			return err
+		}
 		a := account{Admin: added}
 		out = a.newToken()
 		l.Accounts = append(l.Accounts, a)
-		return MayManage(caller, added)
+		return nil
 	})
 	return out, err
 }
@@ -198,8 +201,17 @@ func (s *Store) update(ctx context.Context, c Change) (out admin.Admin, err erro
 		}
 		old := a.Admin
 		out, err = c.apply(old, s.cfg.Now())
+		if err != nil {
+			return err
+		}
+		if err := MayManage(caller, old); err != nil {
+			return err
+		}
+		if err := MayManage(caller, out); err != nil {
+			return err
+		}
 		a.Admin = out
-		return cmp.Or(err, MayManage(caller, old), MayManage(caller, out))
+		return nil
 	})
 	return out, err
 }
@@ -216,11 +228,13 @@ func (s *Store) rotate(ctx context.Context, r Ref) (out Credential, err error) {
 		if err != nil {
 			return err
 		}
-		out = a.newToken()
-		if name == caller.Name {
-			return nil
+		if name != caller.Name {
+			if err := MayManage(caller, a.Admin); err != nil {
+				return err
+			}
 		}
-		return MayManage(caller, a.Admin)
+		out = a.newToken()
+		return nil
 	})
 	return out, err
 }
@@ -232,22 +246,28 @@ func (s *Store) remove(ctx context.Context, r Ref) (out admin.Admin, err error) 
 		if err != nil {
 			return err
 		}
+		if err := MayManage(caller, a.Admin); err != nil {
+			return err
+		}
 		out = a.Admin
 		l.remove(r.Name)
-		return MayManage(caller, out)
+		return nil
 	})
 	return out, err
 }
 
 func (s *Store) list(ctx context.Context, r admin.PageRequest) (admin.Page[admin.Admin], error) {
 	l, _, err := s.read(ctx)
+	if err != nil {
+		return admin.Page[admin.Admin]{}, err
+	}
 	var admins []admin.Admin
 	for _, a := range l.Accounts {
 		if a.Name > r.After {
 			admins = append(admins, a.Admin)
 		}
 	}
-	return admin.NewPage(r, admins, func(a admin.Admin) string { return a.Name }), err
+	return admin.NewPage(r, admins, func(a admin.Admin) string { return a.Name }), nil
 }
 
 // Reset gives an admin all roles and a new token, and adds the admin if necessary. It checks no credential, so only

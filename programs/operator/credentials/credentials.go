@@ -49,8 +49,11 @@ type settings struct {
 func Mount(subscribers *persons.Component, login *signin.Component) component.Mount {
 	return func(_ context.Context, env *component.Env) error {
 		var s settings
-		if err := env.Decode(&s); err != nil || subscribers.Service == nil {
+		if err := env.Decode(&s); err != nil {
 			return err
+		}
+		if subscribers.Service == nil {
+			return nil
 		}
 		cfg := credential.Config{
 			DB:           env.DB,
@@ -106,9 +109,10 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 		})
 		admin.Add(env.Admin, revoke, func(ctx context.Context, r PersonRequest) (out Revocation, err error) {
 			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
-			if err == nil {
-				out.Revoked, err = issuer.Revoke(ctx, did)
+			if err != nil {
+				return out, err
 			}
+			out.Revoked, err = issuer.Revoke(ctx, did)
 			return out, err
 		})
 		return nil

@@ -112,17 +112,24 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 		FROM enroll_requests WHERE issuer = $1 AND refusal = 0 AND not_after > $2`,
 		fmt.Sprintf("%x", [32]byte(ledger.Sum(i.Chain[0].Raw))), s.cfg.Now().UnixMilli()).Scan(&info.Valid,
 		&info.lastExpiry)
+	if err != nil {
+		return info, err
+	}
+
 	// The service finds imported certificates by their issuer's key, so a renewed issuer passes them on.
 	renewed := slices.ContainsFunc(state.Issuers, func(o *Issuer) bool {
 		return !o.retired && o.Started(state.at) && o.Outlives(i)
 	})
-	if err == nil && !renewed {
-		var valid, lastExpiry int64
-		valid, lastExpiry, err = imported.Validity(ctx, s.cfg.DB, imported.IssuerKey(i.Chain[0]), s.cfg.Now())
-		info.Valid = info.Valid + valid
-		info.lastExpiry = max(info.lastExpiry, lastExpiry)
+	if renewed {
+		return info, nil
 	}
-	return info, err
+	valid, lastExpiry, err := imported.Validity(ctx, s.cfg.DB, imported.IssuerKey(i.Chain[0]), s.cfg.Now())
+	if err != nil {
+		return info, err
+	}
+	info.Valid += valid
+	info.lastExpiry = max(info.lastExpiry, lastExpiry)
+	return info, nil
 }
 
 // issuer reads the database and returns one issuer.
@@ -140,15 +147,14 @@ func (s *Set) issuer(ctx context.Context, id string) (*State, *Issuer, IssuerInf
 	return state, i, info, err
 }
 
-// changed takes the results of a statement that changes an issuer, and describes that issuer.
-func (s *Set) changed(ctx context.Context, id string, changed bool, err error) (IssuerInfo, error) {
-	if err == nil && !changed {
-		err = reason.New(reason.IssuerInUse,
-			"another admin has just changed the issuers; see quorate authority issuer list")
-	}
-	if err != nil {
-		return IssuerInfo{}, err
-	}
+// changedMeanwhile returns the error for a statement that has not found an issuer as it was read.
+func changedMeanwhile() error {
+	return reason.New(reason.IssuerInUse,
+		"another admin has just changed the issuers; see quorate authority issuer list")
+}
+
+// reread describes an issuer after a change.
+func (s *Set) reread(ctx context.Context, id string) (IssuerInfo, error) {
 	_, _, info, err := s.issuer(ctx, id)
 	return info, err
 }
@@ -198,13 +204,17 @@ func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {
 		return IssuerInfo{}, err
 	}
 	admin.Target(ctx, "issuer:"+id, "root="+ca.ID(root))
-	return s.changed(ctx, id, true, store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
+	err = store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
 		insertRoot(t, root)
 		t.Change(`INSERT INTO issuers (id, chain, key_name, added, precedence) VALUES ($1, $2, $3, $4, 0)
 			ON CONFLICT (id) DO UPDATE SET key_name = $3, added = $4`,
 			id, concat(chain), in.Key, s.cfg.Now().UnixMilli())
 		return nil
-	}))
+	})
+	if err != nil {
+		return IssuerInfo{}, err
+	}
+	return s.reread(ctx, id)
 }
 
 // checkRenewal refuses a certificate that has the key of another issuer, unless it renews that issuer. Clients find an
@@ -225,9 +235,12 @@ func (s *State) checkRenewal(cert *x509.Certificate) error {
 
 func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, error) {
 	state, i, info, err := s.issuer(ctx, in.ID)
-	switch {
-	case err != nil || info.State == "default":
+	if err != nil {
 		return info, err
+	}
+	switch {
+	case info.State == "default":
+		return info, nil
 	case !i.current(state.at):
 		return info, reason.New(reason.CANotUsable, "issuer %s is %s", i.ID, info.State)
 	case i.Err != nil:
@@ -253,7 +266,13 @@ func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, err
 	changed, err := store.Changed(s.cfg.DB.ExecContext(ctx,
 		`UPDATE issuers SET precedence = (SELECT MAX(precedence) + 1 FROM issuers) WHERE id = $1 AND retired = 0`,
 		i.ID))
-	return s.changed(ctx, i.ID, changed, err)
+	if err != nil {
+		return IssuerInfo{}, err
+	}
+	if !changed {
+		return IssuerInfo{}, changedMeanwhile()
+	}
+	return s.reread(ctx, i.ID)
 }
 
 func (s *Set) retire(ctx context.Context, in IssuerChange) (IssuerInfo, error) {
@@ -266,9 +285,12 @@ func (s *Set) retire(ctx context.Context, in IssuerChange) (IssuerInfo, error) {
 		return IssuerInfo{}, err
 	}
 	info, err := s.describe(ctx, state, i) // Counting after the instances have stopped signing misses no certificate.
-	switch {
-	case err != nil || i.retired:
+	if err != nil {
 		return info, err
+	}
+	switch {
+	case i.retired:
+		return info, nil
 	case i == state.Issuers[0]:
 		return info, reason.New(reason.IssuerInUse, "issuer %s is the default; make another one the default first",
 			i.ID)
@@ -283,5 +305,11 @@ func (s *Set) retire(ctx context.Context, in IssuerChange) (IssuerInfo, error) {
 	changed, err := store.Changed(s.cfg.DB.ExecContext(ctx,
 		`UPDATE issuers SET retired = 1, serves_until = $2 WHERE id = $1 AND precedence = $3`,
 		i.ID, info.lastExpiry, i.precedence))
-	return s.changed(ctx, i.ID, changed, err)
+	if err != nil {
+		return IssuerInfo{}, err
+	}
+	if !changed {
+		return IssuerInfo{}, changedMeanwhile()
+	}
+	return s.reread(ctx, i.ID)
 }

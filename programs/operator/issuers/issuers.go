@@ -105,11 +105,14 @@ func Open(ctx context.Context, cfg Config) (*Set, error) {
 // seed records the configured issuer if it is new.
 func (s *Set) seed(ctx context.Context) error {
 	chain := s.cfg.Chain
-	root := s.cfg.Chain[len(s.cfg.Chain)-1]
+	root := chain[len(chain)-1]
 	known, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM issuers WHERE id = $1`, ca.ID(chain[0])),
 		new(int))
-	if known || err != nil {
+	if err != nil {
 		return err
+	}
+	if known {
+		return nil
 	}
 	if err := authority.CheckChain(chain, chain[0].PublicKey, authority.NearestValid(chain, s.cfg.Now())); err != nil {
 		return err
@@ -287,7 +290,8 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 		if i.Chain[0], err = ca.ParseIssuer(i.Chain[0].Raw); err != nil { // crypto/x509 signs no CRL without keyUsage.
 			return nil, err
 		}
-		i.ID, i.notAfter = ca.ID(i.Chain[0]), authority.LastValid(i.Chain, i.Chain[0].NotAfter)
+		i.ID = ca.ID(i.Chain[0])
+		i.notAfter = authority.LastValid(i.Chain, i.Chain[0].NotAfter)
 		i.NotBefore = authority.FirstValid(i.Chain, i.Chain[0].NotBefore)
 		if i.Serves(now) {
 			s.open(i)
@@ -331,17 +335,24 @@ func (s *Set) open(i *Issuer) {
 		i.tried = before.tried
 		return
 	}
-	key, err := s.cfg.OpenKey(name)
+	i.Err = s.openKey(i, name)
 	i.tried = time.Now()
-	if err == nil {
-		i.Authority, err = s.cfg.NewAuthority(i.Chain, key)
+	if i.Err != nil && !i.retired && (before.Err == nil || before.Err.Error() != i.Err.Error()) {
+		s.cfg.Logger.Warn("cannot open an issuer's key", "issuer", i.ID, "error", i.Err)
 	}
-	i.Err = err
-	if err == nil {
-		i.Key = key
-	} else if !i.retired && (before.Err == nil || before.Err.Error() != err.Error()) {
-		s.cfg.Logger.Warn("cannot open an issuer's key", "issuer", i.ID, "error", err)
+}
+
+// openKey opens the key with the given path or URI, and sets i.Key and i.Authority.
+func (s *Set) openKey(i *Issuer, name string) error {
+	key, err := s.cfg.OpenKey(name)
+	if err != nil {
+		return err
 	}
+	if i.Authority, err = s.cfg.NewAuthority(i.Chain, key); err != nil {
+		return err
+	}
+	i.Key = key
+	return nil
 }
 
 // noKey stands in for the key of a default issuer that must not or cannot sign. The service can then still check names.

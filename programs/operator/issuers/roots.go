@@ -2,7 +2,6 @@ package issuers
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -103,9 +102,12 @@ func (s *Set) install(ctx context.Context, in RootMaterial) (page admin.Page[Roo
 				where = `crl = $3`
 				args = append(args, r.CRL.Raw)
 			}
-			if rows, err := t.Exec(`UPDATE roots SET crl = $2 WHERE id = $1 AND `+where, args...); rows == 0 {
-				return cmp.Or[error](err,
-					reason.New(reason.RootCRLInvalid, "another CRL of root %s was installed at the same time", r.ID))
+			rows, err := t.Exec(`UPDATE roots SET crl = $2 WHERE id = $1 AND `+where, args...)
+			if err != nil {
+				return err
+			}
+			if rows == 0 {
+				return reason.New(reason.RootCRLInvalid, "another CRL of root %s was installed at the same time", r.ID)
 			}
 		}
 		return nil

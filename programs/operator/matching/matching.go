@@ -38,8 +38,11 @@ func Mount(subscribers *persons.Component) component.Mount {
 		var settings struct {
 			MaxEntries uint32 `json:"max_entries"`
 		}
-		if err := env.Decode(&settings); err != nil || subscribers.Service == nil {
+		if err := env.Decode(&settings); err != nil {
 			return err
+		}
+		if subscribers.Service == nil {
+			return nil
 		}
 		root := func() *x509.Certificate {
 			chain := env.Issuer.Chain()
@@ -127,7 +130,10 @@ func Call[Out any](ctx context.Context, api *admin.Client, route string, in any)
 // Build calls the route join, publish or rotate, and waits until the service has built its tag list.
 func Build(ctx context.Context, api *admin.Client, route string) (match.Status, error) {
 	status, err := Call[match.Status](ctx, api, route, nil)
-	for pause := 20 * time.Millisecond; err == nil && status.Pending; pause = min(2*pause, time.Second) {
+	if err != nil {
+		return status, err
+	}
+	for pause := 20 * time.Millisecond; status.Pending; pause = min(2*pause, time.Second) {
 		if status.Failure != "" {
 			return status, fmt.Errorf("the service cannot publish its tag list, and keeps trying: %s", status.Failure)
 		}
@@ -135,8 +141,11 @@ func Build(ctx context.Context, api *admin.Client, route string) (match.Status, 
 			return status, ctx.Err()
 		}
 		status, err = Call[match.Status](ctx, api, "status", nil)
+		if err != nil {
+			return status, err
+		}
 	}
-	return status, err
+	return status, nil
 }
 
 // CheckAll sends queries in batches and merges the reports. A source counts as answered only if it answered every
@@ -177,8 +186,12 @@ func ChangeBlocklist(ctx context.Context, api *admin.Client, route string, numbe
 		total.Count += changed.Count
 	}
 	status, err := Call[match.Status](ctx, api, "status", nil)
-	if err == nil && status.Joined {
-		_, err = Build(ctx, api, "publish")
+	if err != nil {
+		return total, err
 	}
+	if !status.Joined {
+		return total, nil
+	}
+	_, err = Build(ctx, api, "publish")
 	return total, err
 }

@@ -1,7 +1,6 @@
 package persons
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -152,34 +151,37 @@ func Resolve(ctx context.Context, service *person.Service, subject string) (did 
 	return did, ctx.Err()
 }
 
-func (a api) change(ctx context.Context, route, did string, r Request) (err error) {
+func (a api) change(ctx context.Context, route, did string, r Request) error {
 	switch route {
 	case "suspend":
-		err = a.service.Suspend(ctx, did)
+		return a.service.Suspend(ctx, did)
 	case "resume":
-		err = a.service.Resume(ctx, did)
+		return a.service.Resume(ctx, did)
 	case "cancel-erasure":
-		err = a.service.CancelErasure(ctx, did)
+		return a.service.CancelErasure(ctx, did)
 	case "add-key":
 		if r.NewKey == nil {
 			return reason.New(reason.BadRequest, "new_key is missing")
 		}
-		if _, err = a.service.AddKey(ctx, did, *r.NewKey); err == nil {
-			nameKey(ctx, did, r.NewKey.Card.Key().ID())
+		if _, err := a.service.AddKey(ctx, did, *r.NewKey); err != nil {
+			return err
 		}
+		nameKey(ctx, did, r.NewKey.Card.Key().ID())
 	case "remove-key":
-		if _, err = a.service.RemoveKey(ctx, did, r.KeyID); err == nil {
-			nameKey(ctx, did, r.KeyID)
+		if _, err := a.service.RemoveKey(ctx, did, r.KeyID); err != nil {
+			return err
 		}
+		nameKey(ctx, did, r.KeyID)
 	case "add-pseudonym":
 		if r.Pseudonym == nil {
 			return reason.New(reason.BadRequest, "pseudonym is missing")
 		}
-		_, err = a.service.AddPseudonym(ctx, did, r.Contract, r.Provider, *r.Pseudonym)
+		_, err := a.service.AddPseudonym(ctx, did, r.Contract, r.Provider, *r.Pseudonym)
+		return err
 	case "remove-pseudonym":
-		err = a.service.RemovePseudonym(ctx, did, r.Contract, r.Provider)
+		return a.service.RemovePseudonym(ctx, did, r.Contract, r.Provider)
 	}
-	return err
+	return nil
 }
 
 // nameKey gives the audit trail the start of a key's id. That tells one person's keys apart. The whole id would tie a
@@ -193,18 +195,28 @@ func (a api) view(ctx context.Context, did string) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	pseudonyms, err1 := a.service.Pseudonyms(ctx, did)
-	summary, err2 := a.service.Summary(ctx, did)
+	pseudonyms, err := a.service.Pseudonyms(ctx, did)
+	if err != nil {
+		return nil, err
+	}
+	summary, err := a.service.Summary(ctx, did)
+	if err != nil {
+		return nil, err
+	}
 	view := &View{DID: did, Status: p.Status, Record: &p.Record, Pseudonyms: pseudonyms,
 		ID: summary.ID, Groups: summary.Groups, EraseAt: summary.EraseAt}
 	if p.Phone == "" {
-		return view, cmp.Or(err1, err2)
+		return view, nil
 	}
-	if _, err = a.numbers.CheckOwn(ctx, did, p.Phone); numbers.Refused(err) {
+	_, err = a.numbers.CheckOwn(ctx, did, p.Phone)
+	if numbers.Refused(err) {
 		view.Unverified = err.Error()
-		err = nil
+		return view, nil
 	}
-	return view, cmp.Or(err, err1, err2)
+	if err != nil {
+		return nil, err
+	}
+	return view, nil
 }
 
 func (a api) erase(ctx context.Context, r Request) (*View, error) {
@@ -227,19 +239,25 @@ func (a api) list(ctx context.Context, r ListRequest) (admin.Page[person.Summary
 func (a api) update(ctx context.Context, r UpdateRequest) (*EnrolResponse, error) {
 	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Changes)))
 	results, err := a.service.Apply(ctx, r.Changes...)
-	for i, result := range results {
+	for i, result := range results { // The trail also gets the results of a batch that has failed.
 		record(ctx, r.Changes[i].Action(), result)
 	}
-	return respond(results, err)
+	if err != nil {
+		return nil, err
+	}
+	return respond(results)
 }
 
 func (a api) enrol(ctx context.Context, r EnrolRequest) (*EnrolResponse, error) {
 	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Persons)))
 	results, err := a.service.Enrol(ctx, r.Persons...)
-	for _, result := range results {
+	for _, result := range results { // The trail also gets the results of a batch that has failed.
 		record(ctx, "person.enrol", result)
 	}
-	return respond(results, err)
+	if err != nil {
+		return nil, err
+	}
+	return respond(results)
 }
 
 // record tells the audit trail how one enrolment or change has ended.
@@ -256,10 +274,7 @@ func record(ctx context.Context, action string, result person.Enrolled) {
 	admin.Item(ctx, action, target, detail, result.Err)
 }
 
-func respond(results []person.Enrolled, err error) (*EnrolResponse, error) {
-	if err != nil {
-		return nil, err
-	}
+func respond(results []person.Enrolled) (*EnrolResponse, error) {
 	response := &EnrolResponse{Results: make([]EnrolResult, len(results))}
 	for i, r := range results {
 		response.Results[i] = EnrolResult{DID: r.DID, Existing: r.Existing, Duplicates: r.Duplicates}

@@ -16,7 +16,8 @@ import (
 func Import(
 	ctx context.Context, api *admin.Client, next func() (person.Row, error), report func(person.Row, EnrolResult),
 ) error {
-	for b, done := new(importBatch), false; !done; {
+	b := new(importBatch)
+	for done := false; !done; {
 		row, err := next()
 		done = err == io.EOF
 		if err != nil && !done {
@@ -56,13 +57,17 @@ func (b *importBatch) add(row person.Row) bool {
 	if b.rows == nil {
 		b.enrolled = map[string]bool{}
 	}
-	var encoded []byte
 	b.rows = append(b.rows, row)
-	if row.Err == nil && row.Change != nil {
+	if row.Err != nil {
+		return true // The row is only reported.
+	}
+	var encoded []byte
+	if row.Change != nil {
 		b.update.Changes = append(b.update.Changes, *row.Change)
 		encoded, _ = json.Marshal(row.Change)
-	} else if row.Err == nil {
-		b.enrol.Persons, b.enrolled[row.Handle()] = append(b.enrol.Persons, row.Enrolment), true
+	} else {
+		b.enrol.Persons = append(b.enrol.Persons, row.Enrolment)
+		b.enrolled[row.Handle()] = true
 		encoded, _ = json.Marshal(row.Enrolment)
 	}
 	b.size += len(encoded)
@@ -80,15 +85,16 @@ func (b *importBatch) send(ctx context.Context, c *admin.Client, report func(per
 		return err
 	}
 	for _, row := range b.rows {
-		result := Refusal(row.Err)
-		if row.Err == nil && row.Change != nil {
-			result = changed[0]
+		switch {
+		case row.Err != nil:
+			report(row, Refusal(row.Err))
+		case row.Change != nil:
+			report(row, changed[0])
 			changed = changed[1:]
-		} else if row.Err == nil {
-			result = enrolled[0]
+		default:
+			report(row, enrolled[0])
 			enrolled = enrolled[1:]
 		}
-		report(row, result)
 	}
 	return nil
 }
@@ -99,9 +105,11 @@ func SendBatch(ctx context.Context, api *admin.Client, route string, request any
 		return nil, nil
 	}
 	var response EnrolResponse
-	err := api.Call(ctx, http.MethodPost, Path+route, request, &response)
-	if err == nil && len(response.Results) != n {
-		err = fmt.Errorf("the service returned %d results for %d persons", len(response.Results), n)
+	if err := api.Call(ctx, http.MethodPost, Path+route, request, &response); err != nil {
+		return nil, err
 	}
-	return response.Results, err
+	if len(response.Results) != n {
+		return nil, fmt.Errorf("the service returned %d results for %d persons", len(response.Results), n)
+	}
+	return response.Results, nil
 }

@@ -1,7 +1,6 @@
 package persons
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -26,19 +25,28 @@ func (c *Component) mountNumbers(env *component.Env) {
 		daemon.Watch(ctx, env.Logger, what, time.Minute, env.Changes, func(ctx context.Context) error {
 			defer tried.Store(true)
 			// The contract checks each range's holder.
-			namespaces, err1 := env.Ledger.Registry().Namespaces(client.WithAnnounced(ctx))
-			organisations, err2 := env.Ledger.Registry().Organisations(client.WithAnnounced(ctx))
-			if err := cmp.Or(err1, err2, c.Ledger.Refresh(ctx)); err != nil {
+			namespaces, err := env.Ledger.Registry().Namespaces(client.WithAnnounced(ctx))
+			if err != nil {
+				return err
+			}
+			organisations, err := env.Ledger.Registry().Organisations(client.WithAnnounced(ctx))
+			if err != nil {
+				return err
+			}
+			if err := c.Ledger.Refresh(ctx); err != nil {
 				return err
 			}
 			return c.Numbers.RecordRanges(ctx, namespaces, organisations)
 		})
 	})
 	env.Check("persons", func(context.Context) error {
-		if err := c.Ledger.Check(); err != nil || tried.Load() {
+		if err := c.Ledger.Check(); err != nil {
 			return err
 		}
-		return errors.New("the number ranges have not been read yet")
+		if !tried.Load() {
+			return errors.New("the number ranges have not been read yet")
+		}
+		return nil
 	})
 	env.Expires(c.Numbers.Expiries)
 	env.ReplaceKeys["numbers"] = c.Numbers.ReplaceKey

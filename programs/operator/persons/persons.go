@@ -64,9 +64,9 @@ func (c *Component) Mount(ctx context.Context, env *component.Env) error {
 	if err := env.Decode(&s); err != nil {
 		return err
 	}
-	coolingOff, err1 := duration("cooling_off", s.CoolingOff)
-	maxAge, err2 := duration("max_age", s.MaxAge)
-	if err := errors.Join(err1, err2); err != nil {
+	coolingOff, coolingOffErr := duration("cooling_off", s.CoolingOff)
+	maxAge, maxAgeErr := duration("max_age", s.MaxAge)
+	if err := errors.Join(coolingOffErr, maxAgeErr); err != nil {
 		return input.Usage(err)
 	}
 	ledger := registry.New(registry.Config{Client: env.Ledger, Signer: env.ServiceKey,

@@ -54,10 +54,11 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 	},
 		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
 			app, err := provider.RegisterApp(ctx, r)
-			if err == nil {
-				target(ctx, app.ID, difference(oidc.Registration{}, app.Registration))
+			if err != nil {
+				return nil, err
 			}
-			return app, err
+			target(ctx, app.ID, difference(oidc.Registration{}, app.Registration))
+			return app, nil
 		})
 	add(api, on, route("list", "List the apps."),
 		func(ctx context.Context, r admin.PageRequest) (admin.Page[oidc.Client], error) {

@@ -48,8 +48,11 @@ func (d *directory) check(context.Context) error {
 
 func (d *directory) record(name string) (*endpoints.Record, error) {
 	value, err := d.ledger.Get(endpoints.Name, name)
-	if err != nil || value == nil {
+	if err != nil {
 		return new(endpoints.Record), err
+	}
+	if value == nil {
+		return new(endpoints.Record), nil
 	}
 	return endpoints.Decode(value)
 }
@@ -90,8 +93,11 @@ type decoded struct {
 // once.
 func (d *directory) operator(name string) (oidc.Operator, error) {
 	value, err := d.ledger.Get(endpoints.Name, name)
-	if err != nil || value == nil {
+	if err != nil {
 		return oidc.Operator{}, err
+	}
+	if value == nil {
+		return oidc.Operator{}, nil
 	}
 	if last, ok := d.decoded.Load(name); ok && bytes.Equal(last.(*decoded).value, value) {
 		return last.(*decoded).operator, nil
