@@ -71,7 +71,9 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 		if err != nil {
 			return nil, errors.Join(err, c.close())
 		}
-		c.local, c.listen[m.Name], c.addresses[m.Name] = append(c.local, m), l, l.Addr().String()
+		c.local = append(c.local, m)
+		c.listen[m.Name] = l
+		c.addresses[m.Name] = l.Addr().String()
 	}
 	return c, nil
 }
@@ -159,11 +161,11 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 		}
 	}
 	members = slices.DeleteFunc(members, func(m *member.Member) bool { return m == nil })
-	if cause == nil {
-		cause = c.bundleResponders(members)
-	}
 	if cause != nil {
 		return nil, errors.Join(cause, member.StopAll(members), c.close())
+	}
+	if err := c.bundleResponders(members); err != nil {
+		return nil, errors.Join(err, member.StopAll(members), c.close())
 	}
 	return members, nil
 }
@@ -221,7 +223,8 @@ func (c *Consortium) startMember(ctx context.Context, name, listen string, peers
 	file.Listen = listen
 	file.ListenPeers = ""
 	file.Monitor = ""
-	file.Peers, file.FixedPeers = c.addresses, slices.Collect(maps.Keys(c.addresses)) // They change at each start.
+	file.Peers = c.addresses
+	file.FixedPeers = slices.Collect(maps.Keys(c.addresses)) // They change at each start.
 	// All services, commands and load generators share the loopback address, so the default rate would be too low.
 	file.Limits.ClientRate = 1_000_000
 	file.NoConsole = file.NoConsole || c.NoConsole

@@ -22,17 +22,22 @@ import (
 )
 
 func main() {
-	var err error
-	switch args := os.Args[1:]; {
-	case len(args) == 2 && args[0] == "man":
-		err = errors.Join(writeManPages(tree.New(), args[1]), writeManPages(scenario.Program(), args[1]))
-	case len(args) == 2 && args[0] == "reference":
-		err = os.WriteFile(args[1], []byte(reference(tree.New(), scenario.Program())), 0o644)
-	default:
-		err = errors.New("usage: gendocs man DIR | reference FILE")
-	}
-	if err != nil {
+	if err := run(os.Args[1:]); err != nil {
 		log.Fatal(err)
+	}
+}
+
+func run(args []string) error {
+	switch {
+	case len(args) == 2 && args[0] == "man":
+		if err := writeManPages(tree.New(), args[1]); err != nil {
+			return err
+		}
+		return writeManPages(scenario.Program(), args[1])
+	case len(args) == 2 && args[0] == "reference":
+		return os.WriteFile(args[1], []byte(reference(tree.New(), scenario.Program())), 0o644)
+	default:
+		return errors.New("usage: gendocs man DIR | reference FILE")
 	}
 }
 

@@ -2,7 +2,6 @@ package governance
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/pem"
 	"errors"
@@ -94,11 +93,10 @@ func ParseApplication(data []byte) (*Application, error) {
 		return nil, reason.New(reason.Malformed, "the file is not one complete application from quorate join")
 	}
 	a := new(Application)
-	err := ledger.Decode(block.Bytes, a)
-	if err == nil {
-		err = a.Check()
+	if err := ledger.Decode(block.Bytes, a); err != nil {
+		return nil, reason.New(reason.Malformed, "the application: %v", err)
 	}
-	if err != nil {
+	if err := a.Check(); err != nil {
 		return nil, reason.New(reason.Malformed, "the application: %v", err)
 	}
 	return a, nil
@@ -155,10 +153,13 @@ func ReadBasis(ctx context.Context, c *client.Client, name string) (_ *Basis, er
 		b.WasMember = b.WasMember || set.ByName(name) != nil
 	}
 	all, err := c.Registry().Organisations(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if i := slices.IndexFunc(all, func(o client.Organisation) bool { return o.Name == name }); i >= 0 {
 		b.Registered = &all[i]
 	}
-	return b, err
+	return b, nil
 }
 
 // Nonce returns the nonce that the proposal must have. It is a hash, so that an applicant cannot choose the nonce of
@@ -270,15 +271,21 @@ func (a *Application) fits(b *Basis) error {
 func (a *Application) operations(
 	b *Basis, proposer uint64, evidence *ledger.Evidence,
 ) (bodies [][]byte, _ *ledger.MemberSetChange, _ error) {
-	if err := cmp.Or(a.Check(), a.fits(b)); err != nil {
+	if err := a.Check(); err != nil {
+		return nil, nil, err
+	}
+	if err := a.fits(b); err != nil {
 		return nil, nil, err
 	}
 	var id ledger.OrgID
 	if a.Organisation != nil {
 		id = ledger.RecordID(ledger.ProposalSeed(a.Nonce(), proposer), 0)
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpOrganisation, a.Organisation))
-	} else if id = b.Registered.ID; b.Registered.Roles&ledger.RoleMember == 0 {
-		bodies = append(bodies, memberRole(b.Registered))
+	} else {
+		id = b.Registered.ID
+		if b.Registered.Roles&ledger.RoleMember == 0 {
+			bodies = append(bodies, memberRole(b.Registered))
+		}
 	}
 	for _, n := range a.Namespaces {
 		namespace := ledger.Namespace{Owner: id, Type: n.Type, Value: n.Value, Evidence: evidence}

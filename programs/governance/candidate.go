@@ -25,8 +25,11 @@ type Candidate struct {
 func NewestCandidate(ctx context.Context, c *client.Client, now time.Time) (*Candidate, error) {
 	ctx = client.WithAnnounced(ctx) // The result is only displayed.
 	a, err := c.Admission(ctx)
-	if a == nil || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if a == nil {
+		return nil, nil
 	}
 	_, channel, err := c.Members().Latest(ctx)
 	if err != nil {
@@ -48,8 +51,11 @@ func NewestCandidate(ctx context.Context, c *client.Client, now time.Time) (*Can
 // activation delay still runs, only Name and Proposal are set. members must be the current set.
 func ApprovedCandidate(ctx context.Context, c *client.Client, members *ledger.MemberSet) (*Candidate, error) {
 	candidate, err := NewestCandidate(ctx, c, time.Now())
-	if err != nil || candidate != nil && candidate.Pending() {
-		return candidate, err
+	if err != nil {
+		return nil, err
+	}
+	if candidate != nil && candidate.Pending() {
+		return candidate, nil
 	}
 	for p, err := range Proposals(ctx, c, 0, false) {
 		if err != nil {

@@ -27,8 +27,11 @@ func Rotation(
 		return nil, err
 	}
 	consent, err := ledger.SignMemberSet(change.Document, governance)
+	if err != nil {
+		return nil, err
+	}
 	change.Signatures = append(change.Signatures, consent)
-	return change, err
+	return change, nil
 }
 
 // Removal returns the operation that removes a member from the set now. A quorum of 0 means the smallest number above

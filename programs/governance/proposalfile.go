@@ -256,12 +256,13 @@ func ReadRule(path string) (*Rule, error) {
 
 // findOrganisation returns the id of an organisation, given that id in hex or a short name. It verifies a name against
 // the log.
-func findOrganisation(ctx context.Context, c *client.Client, name string) (id ledger.OrgID, err error) {
-	if id, err = input.OrgID(name); err == nil {
+func findOrganisation(ctx context.Context, c *client.Client, name string) (ledger.OrgID, error) {
+	if id, err := input.OrgID(name); err == nil {
 		return id, nil
 	}
-	if id, err = organisationID(ctx, c, name); errors.Is(err, ledger.ErrNotFound) {
-		err = input.Usage(fmt.Errorf("there is no organisation %q; see quorate org list", name))
+	id, err := organisationID(ctx, c, name)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return id, input.Usage(fmt.Errorf("there is no organisation %q; see quorate org list", name))
 	}
 	return id, err
 }

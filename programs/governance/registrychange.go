@@ -150,7 +150,10 @@ func (f *Encoder) evidence(form *evidenceForm) (*ledger.Evidence, error) {
 		return nil, input.Usage(err)
 	}
 	checked, err := input.Date("checked", form.Checked)
-	return &ledger.Evidence{Method: method, Document: ledger.Sum(data), Checked: checked}, err
+	if err != nil {
+		return nil, err
+	}
+	return &ledger.Evidence{Method: method, Document: ledger.Sum(data), Checked: checked}, nil
 }
 
 var namespaceActions = map[string]ledger.NamespaceAction{

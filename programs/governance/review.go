@@ -43,7 +43,8 @@ func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) i
 			yield(nil, err)
 			return
 		}
-		for next, more := before, true; more; {
+		next := before
+		for {
 			page, err := c.Governance().Proposals(ctx, next)
 			if err != nil {
 				yield(nil, err)
@@ -55,14 +56,18 @@ func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) i
 					continue
 				}
 				verified, err := c.Governance().Proposal(ctx, next)
-				if err == nil {
-					MarkSuperseded(verified, members)
+				if err != nil {
+					yield(nil, err)
+					return
 				}
-				if !yield(verified, err) || err != nil {
+				MarkSuperseded(verified, members)
+				if !yield(verified, nil) {
 					return
 				}
 			}
-			more = page.More && len(page.Proposals) > 0
+			if !page.More || len(page.Proposals) == 0 {
+				return
+			}
 		}
 	}
 }

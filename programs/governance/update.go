@@ -35,6 +35,7 @@ func (u *Update) Operations(org *client.Organisation, namespaces []client.Namesp
 	grants := slices.Concat(u.Remove, u.Add) // A namespace must end before one that overlaps it begins.
 	for i, grant := range grants {
 		var body []byte
+		var needed bool
 		var err error
 		add := i >= len(u.Remove)
 		switch kind, value, _ := strings.Cut(grant, ":"); {
@@ -45,12 +46,12 @@ func (u *Update) Operations(org *client.Organisation, namespaces []client.Namesp
 		case kind == "profile":
 			err = setProfile(&next, value, add)
 		default:
-			body, err = namespaceOperation(org, namespaces, grant, add)
+			body, needed, err = namespaceOperation(org, namespaces, grant, add)
 		}
 		if err != nil {
 			return nil, input.BadFlag(map[bool]string{true: "add", false: "remove"}[add], "%w", err)
 		}
-		if body != nil {
+		if needed {
 			bodies = append(bodies, body)
 		}
 	}
@@ -124,9 +125,10 @@ func setRole(org *ledger.Organisation, name string, add bool) error {
 	if !ok {
 		return fmt.Errorf("there is no role %q; use vendor, operator, regulator, relying-party or member", name)
 	}
-	org.Roles &^= bit
 	if add {
 		org.Roles |= bit
+	} else {
+		org.Roles &^= bit
 	}
 	return nil
 }
@@ -145,11 +147,13 @@ func setProfile(org *ledger.Organisation, name string, add bool) error {
 	return nil
 }
 
-// namespaceOperation returns the operation that grants or ends a namespace, or nil if that has been done.
-func namespaceOperation(org *client.Organisation, all []client.Namespace, text string, add bool) ([]byte, error) {
+// namespaceOperation returns the operation that grants or ends a namespace. needed is false if that has been done.
+func namespaceOperation(
+	org *client.Organisation, all []client.Namespace, text string, add bool,
+) (body []byte, needed bool, _ error) {
 	wanted, err := ParseNamespace(text)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	ended := false
 	for _, n := range all {
@@ -158,20 +162,20 @@ func namespaceOperation(org *client.Organisation, all []client.Namespace, text s
 		case n.Ended != 0:
 			ended = true
 		case add:
-			return nil, nil
+			return nil, false, nil
 		default:
 			end := ledger.NamespaceChange{Namespace: n.ID, Action: ledger.EndNamespace}
-			return ledger.EncodeBody(ledger.OpNamespaceChange, end), nil
+			return ledger.EncodeBody(ledger.OpNamespaceChange, end), true, nil
 		}
 	}
 	switch {
 	case add:
 		wanted.Owner = org.ID
-		return ledger.EncodeBody(ledger.OpNamespace, wanted), nil
+		return ledger.EncodeBody(ledger.OpNamespace, wanted), true, nil
 	case ended:
-		return nil, nil
+		return nil, false, nil
 	}
-	return nil, fmt.Errorf("%s has no namespace %s; see quorate org namespaces", org.Name, text)
+	return nil, false, fmt.Errorf("%s has no namespace %s; see quorate org namespaces", org.Name, text)
 }
 
 // ParseNamespace reads a namespace as TYPE:VALUE, and checks the form of the value. The result has no owner.

@@ -57,29 +57,40 @@ type Host struct {
 }
 
 // Start creates a lab with its files below dir, whose path must be short enough for a socket.
-func Start(dir string) (l *Lab, err error) {
-	l = &Lab{&Host{Dir: filepath.Join(dir, "segw")}, &Host{Dir: filepath.Join(dir, "cell")}}
-	if err = l.connect(); err == nil {
-		err = errors.Join(l.Gateway.startCharon(), l.Cell.startCharon())
-	}
-	if err != nil {
+func Start(dir string) (*Lab, error) {
+	l := &Lab{&Host{Dir: filepath.Join(dir, "segw")}, &Host{Dir: filepath.Join(dir, "cell")}}
+	if err := l.start(); err != nil {
 		l.Close()
 		return nil, err
 	}
 	return l, nil
 }
 
+func (l *Lab) start() error {
+	if err := l.connect(); err != nil {
+		return err
+	}
+	if err := l.Gateway.startCharon(); err != nil {
+		return err
+	}
+	return l.Cell.startCharon()
+}
+
 func (l *Lab) connect() error {
-	if err := errors.Join(l.Gateway.create(), l.Cell.create()); err != nil {
+	if err := l.Gateway.create(); err != nil {
+		return err
+	}
+	if err := l.Cell.create(); err != nil {
 		return err
 	}
 	const up = "ip link set lo up; ip link set link0 up; ip addr add %s/24 dev link0; "
 	_, err := l.Gateway.Run("sh",
 		"-ec", fmt.Sprintf("ip link add link0 type veth peer name link0 netns %d; "+up+"ip addr add %s/32 dev lo",
 			l.Cell.holder.Process.Pid, GatewayAddress, CoreAddress))
-	if err == nil {
-		_, err = l.Cell.Run("sh", "-ec", fmt.Sprintf(up, cellAddress))
+	if err != nil {
+		return err
 	}
+	_, err = l.Cell.Run("sh", "-ec", fmt.Sprintf(up, cellAddress))
 	return err
 }
 
@@ -100,14 +111,15 @@ func (h *Host) create() error {
 		return err
 	}
 	out, err := h.holder.StdoutPipe()
-	if err == nil {
-		err = h.holder.Start()
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = bufio.NewReader(out).ReadString('\n')
+	if err := h.holder.Start(); err != nil {
+		return err
 	}
+	_, err = bufio.NewReader(out).ReadString('\n')
 	if errors.Is(err, io.EOF) {
-		err = errors.New("unshare cannot create a network namespace")
+		return errors.New("unshare cannot create a network namespace")
 	}
 	return err
 }

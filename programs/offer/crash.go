@@ -43,7 +43,8 @@ func StatementFor(h *wire.Halt) (*ledger.CrashStatement, error) {
 	if err != nil {
 		return nil, fmt.Errorf("block %q: %w", h.Block, err)
 	}
-	a, names := &ledger.CrashStatement{Height: h.Height, Block: block}, slices.Clone(h.Refused)
+	a := &ledger.CrashStatement{Height: h.Height, Block: block}
+	names := slices.Clone(h.Refused)
 	if h.Transaction != "" {
 		names = append(names, h.Transaction)
 	}

@@ -1,7 +1,6 @@
 package offer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,22 +114,30 @@ func (d *Directory) lookUpDevices(ctx context.Context, c *client.Client, keys []
 			for at := w * wire.MaxDevices; at < len(keys) && failures[w] == nil; at += workers * wire.MaxDevices {
 				failures[w] = c.Retry(ctx, func() error {
 					some, err := c.Devices(ctx, keys[at:min(at+wire.MaxDevices, len(keys))])
+					if err != nil {
+						return err
+					}
 					for i, device := range some {
 						found[at+i] = device
 						if device != nil {
 							device.Certificates = nil
 						}
 					}
-					return err
+					return nil
 				})
 			}
 		})
 	}
 	running.Wait()
+	for _, err := range failures {
+		if err != nil {
+			return err
+		}
+	}
 	for i, device := range found {
 		d.devices[keys[i]] = device
 	}
-	return cmp.Or(failures...)
+	return nil
 }
 
 // references returns the ids in the offer that may be registered keys, and those that may be keys of devices.

@@ -87,13 +87,14 @@ func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]b
 func fitting(bodies [][]byte) int {
 	const header = 3 // the CBOR length of a body
 	room := ledger.MaxSubmission - ledger.MaxEnvelope - 16
-	weight := uint64(0)
+	var weight uint64
 	urgent := ledger.IsRevocation(bodies[0])
 	for i, body := range bodies {
 		if urgent && !ledger.IsRevocation(body) {
 			return i
 		}
-		room, weight = room-len(body)-header, weight+ledger.Weight(body)
+		room -= len(body) + header
+		weight += ledger.Weight(body)
 		if i > 0 && (room < 0 || weight > ledger.MaxWeight) {
 			return i
 		}
@@ -135,11 +136,15 @@ func (f *File) add(part *ledger.Offer, effects map[string]*tally) error {
 	if len(f.parts) == 1 {
 		f.Terms = Terms{Channel: tx.Channel, Expires: tx.Expires.Time(), Mode: tx.Mode, Signers: tx.Signers}
 		f.Before = tx.Before
-	} else if first := f.parts[0].Tx; tx.Channel != first.Channel || tx.Expires != first.Expires ||
-		!slices.Equal(tx.Signers, first.Signers) || !slices.Equal(part.Missing(), f.Missing()) {
-		return reason.New(reason.Malformed, "the transactions of the offer differ in their channel, expiry or signers")
-	} else if tx.Mode != ledger.EachAlone || first.Mode != ledger.EachAlone {
-		return reason.New(reason.Malformed, "an all-or-nothing offer must be a single transaction")
+	} else {
+		first := f.parts[0].Tx
+		if tx.Channel != first.Channel || tx.Expires != first.Expires ||
+			!slices.Equal(tx.Signers, first.Signers) || !slices.Equal(part.Missing(), f.Missing()) {
+			return reason.New(reason.Malformed, "the transactions of the offer differ in their channel, expiry or signers")
+		}
+		if tx.Mode != ledger.EachAlone || first.Mode != ledger.EachAlone {
+			return reason.New(reason.Malformed, "an all-or-nothing offer must be a single transaction")
+		}
 	}
 	if tx.Before != f.Before || tx.Before == 0 && CanRevive(part.Bodies) {
 		return reason.New(reason.OfferUnsupported, "it does not name one log size at which it was written")

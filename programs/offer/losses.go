@@ -82,7 +82,7 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 
 // certificates returns, as text, how many certificates the endorsers endorsed at or after a log index.
 func (h *Registry) certificates(endorsers [][]byte, from uint64) (string, error) {
-	sum := uint64(0)
+	var sum uint64
 	least := ""
 	for _, v := range endorsers {
 		n, all, err := h.countEndorsed(v, from, maxCounted)
@@ -100,11 +100,11 @@ func (h *Registry) certificates(endorsers [][]byte, from uint64) (string, error)
 // endorsers returns the ids of an organisation's line keys and CA keys, as reported by the node.
 func (h *Registry) endorsers(org ledger.OrgID) (out [][]byte, err error) {
 	for rec, err := range h.Client.Records(h.Ctx, record.KindRegistry, nil, nil) {
-		var k record.RegisteredKey
-		if err == nil {
-			err = ledger.Decode(rec.Value, &k)
-		}
 		if err != nil {
+			return nil, err
+		}
+		var k record.RegisteredKey
+		if err := ledger.Decode(rec.Value, &k); err != nil {
 			return nil, err
 		}
 		if k.Owner == org && (k.Role == record.KeyRoleLine || k.Role == record.KeyRoleCA) {
@@ -123,10 +123,13 @@ const maxCounted = 10_000
 func (h *Registry) countEndorsed(endorser []byte, from, most uint64) (n uint64, all bool, err error) {
 	var u record.Usage
 	for rec, err := range h.Client.Records(h.Ctx, record.KindUsage, endorser, nil) {
-		if err == nil && bytes.Equal(rec.Key, endorser) {
-			err = ledger.Decode(rec.Value, &u)
-		}
 		if err != nil {
+			return 0, false, err
+		}
+		if !bytes.Equal(rec.Key, endorser) {
+			continue
+		}
+		if err := ledger.Decode(rec.Value, &u); err != nil {
 			return 0, false, err
 		}
 	}
@@ -143,11 +146,11 @@ func (h *Registry) countEndorsed(endorser []byte, from, most uint64) (n uint64, 
 		after = record.RunKey(endorser, u.Runs-most-1)
 	}
 	for rec, err := range h.Client.Records(h.Ctx, record.KindRun, endorser, after) {
-		var r record.EndorsedRun
-		if err == nil {
-			err = ledger.Decode(rec.Value, &r)
-		}
 		if err != nil {
+			return 0, false, err
+		}
+		var r record.EndorsedRun
+		if err := ledger.Decode(rec.Value, &r); err != nil {
 			return 0, false, err
 		}
 		count(r)

@@ -201,11 +201,12 @@ func Ranges(serials []string) string {
 	slices.SortFunc(serials, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 	serials = slices.Compact(serials)
 	var text string
-	for first, last := 0, 0; first < len(serials); first = last + 1 {
+	for first := 0; first < len(serials); {
 		if len(text) > maxListed {
 			return text + "and " + describe.Number(len(serials)-first) + " more"
 		}
-		for last = first; last+1 < len(serials) && serials[last+1] == successor(serials[last]); {
+		last := first
+		for last+1 < len(serials) && serials[last+1] == successor(serials[last]) {
 			last++
 		}
 		text += serials[first]
@@ -213,6 +214,7 @@ func Ranges(serials []string) string {
 			text += ".." + serials[last]
 		}
 		text += ", "
+		first = last + 1
 	}
 	return strings.TrimSuffix(text, ", ")
 }

@@ -21,12 +21,15 @@ func (h *Registry) Serials() (out []serials, err error) {
 		return nil, err
 	}
 	all, err := h.Client.Registry().Namespaces(h.Ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, n := range all {
 		if n.Type == ledger.NamespaceSerial && n.Ended == 0 {
 			out = append(out, serials{id: n.ID.String(), Owner: n.Owner.String(), Prefix: n.Value, Changed: n.Changed})
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // After returns the serial prefixes that will be active once the operations have taken effect. It modifies all.

@@ -40,7 +40,7 @@ func (d *Directory) ChooseSigners(signing, cosigners []ledger.Hash, parties []le
 		for _, id := range adminIDs(o) {
 			if given < o.AdminM && !slices.Contains(ids, id) {
 				ids = append(ids, id)
-				given = given + 1
+				given++
 			}
 		}
 	}

@@ -125,13 +125,16 @@ func openCopy(c db.Config, dir string) (*database, error) {
 			continue
 		}
 		files, err := os.ReadDir(from)
-		for i := 0; i < len(files) && err == nil; i++ {
-			if name := files[i].Name(); !files[i].IsDir() {
-				err = copyFile(filepath.Join(from, name), filepath.Join(dir, name))
-			}
-		}
 		if err != nil {
 			return nil, err
+		}
+		for _, file := range files {
+			if file.IsDir() {
+				continue
+			}
+			if err := copyFile(filepath.Join(from, file.Name()), filepath.Join(dir, file.Name())); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return open(db.Config{Type: c.Type, DataSource: dir})

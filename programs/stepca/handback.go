@@ -68,7 +68,7 @@ func HandBack(ctx context.Context, dir string, cfg *operator.Config, now func() 
 		return nil, err
 	}
 	event := audittrail.Event{Action: "step-ca.hand-back"}
-	return &h.done, operator.Locally(ctx, cfg, now, event, func(from operator.Database) error {
+	err = operator.Locally(ctx, cfg, now, event, func(from operator.Database) error {
 		h.from = from
 		if err := h.carryRevocations(ctx); err != nil {
 			return err
@@ -81,6 +81,7 @@ func HandBack(ctx context.Context, dir string, cfg *operator.Config, now func() 
 		}
 		return h.endAccounts(ctx)
 	})
+	return &h.done, err
 }
 
 func (p stepPath) openForWriting(settings *db.Config) (*database, error) {

@@ -58,7 +58,8 @@ func Import(ctx context.Context, s *Source, cfg *operator.Config, now func() tim
 		return nil, err
 	}
 	im := &importer{Source: s, credentials: map[int]string{}}
-	im.report.Altered, im.report.Warnings = s.altered(now()), s.warnings(cfg.Hosts(), now())
+	im.report.Altered = s.altered(now())
+	im.report.Warnings = s.warnings(cfg.Hosts(), now())
 	event := audittrail.Event{Action: "step-ca.import"}
 	err = operator.Locally(ctx, cfg, now, event, func(d operator.Database) (err error) {
 		im.Database = d
@@ -188,13 +189,17 @@ func (im *importer) items() iter.Seq2[imported.Item, error] {
 		})
 	}
 	for _, c := range im.Certificates {
-		if credential := im.credentials[im.provisionerOf(c.Origin)]; im.issued(c) {
+		if im.issued(c) {
+			credential := im.credentials[im.provisionerOf(c.Origin)]
 			item := &imported.Certificate{DER: c.Raw, Credential: credential, Account: c.Account}
 			add(imported.Item{Certificate: item})
 		}
 	}
 	return func(yield func(imported.Item, error) bool) {
-		for i := 0; i < len(items) && yield(items[i], nil); i++ {
+		for _, item := range items {
+			if !yield(item, nil) {
+				return
+			}
 		}
 	}
 }
@@ -202,7 +207,8 @@ func (im *importer) items() iter.Seq2[imported.Item, error] {
 // findStranded asks the credentials about the names of each valid certificate.
 func (im *importer) findStranded(ctx context.Context, now time.Time) error {
 	for _, c := range im.valid(now) {
-		credential, why := im.credentials[im.provisionerOf(c.Origin)], im.obstacle(c)
+		credential := im.credentials[im.provisionerOf(c.Origin)]
+		why := im.obstacle(c)
 		if credential == "" {
 			why = cmp.Or(why, "its provisioner has no credential")
 		}

@@ -154,7 +154,9 @@ func NewPlan(s *Source, o Options) (*Plan, error) {
 		}
 	}
 	p.strandUngranted()
-	p.Limits, p.Altered, p.Warnings = limitsFor(byProvisioner), s.altered(o.Now), s.warnings(p.Hosts, o.Now)
+	p.Limits = limitsFor(byProvisioner)
+	p.Altered = s.altered(o.Now)
+	p.Warnings = s.warnings(p.Hosts, o.Now)
 	return p, nil
 }
 
@@ -195,7 +197,7 @@ func (p *Plan) setAddresses(s *Source, host string) error {
 // setNamespaces proposes the registrable domains of the certificates, and a domain for devices that none of them uses.
 func (p *Plan) setNamespaces(certs []Certificate, chosen string) {
 	count := map[string]int{}
-	all := []string{}
+	var all []string
 	for _, c := range certs {
 		all = append(all, namesOf(c.Certificate)...)
 	}
@@ -215,7 +217,8 @@ func (p *Plan) setNamespaces(certs []Certificate, chosen string) {
 		}
 	}
 	inUse := func(name string) bool { return ledger.WithinDNS(name, p.DeviceDomain) }
-	for p.DeviceDomain = "devices." + main; slices.ContainsFunc(all, inUse); {
+	p.DeviceDomain = "devices." + main
+	for slices.ContainsFunc(all, inUse) {
 		p.DeviceDomain = "new-" + p.DeviceDomain
 	}
 }
@@ -271,8 +274,8 @@ func limitsFor(byProvisioner [][]Certificate) (limits enroll.Limits) {
 		total := 0
 		for _, c := range certs {
 			perDay := 1 + int(6*24*time.Hour/max(c.NotAfter.Sub(c.NotBefore), time.Minute))
-			byAccount[c.Account] = byAccount[c.Account] + perDay
-			total = total + perDay
+			byAccount[c.Account] += perDay
+			total += perDay
 			raise(&limits.Renewals, standard.Renewals, perDay)
 			raise(&limits.Account, standard.Account, byAccount[c.Account])
 			if c.Account != "" {

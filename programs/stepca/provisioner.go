@@ -120,10 +120,10 @@ func (p stepPath) describe(from provisioner.Interface, global *provisioner.Claim
 		Options *provisioner.Options `json:"options"`
 	}
 	data, err := json.Marshal(from)
-	if err == nil {
-		err = json.Unmarshal(data, &common)
-	}
 	if err != nil {
+		return Provisioner{}, err
+	}
+	if err := json.Unmarshal(data, &common); err != nil {
 		return Provisioner{}, err
 	}
 	defaults, err := provisioner.NewClaimer(global, config.GlobalProvisionerClaims)

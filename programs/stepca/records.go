@@ -80,31 +80,43 @@ func readRecords(ctx context.Context, from nosql.DB) (r Records, err error) {
 	if r.Certificates, err = readCertificates(ctx, from); err != nil {
 		return r, err
 	}
-	err = errors.Join(
-		eachJSON(ctx, from, accountsTable, func(_ string, a Account) error {
-			if a.Key == nil {
-				return errors.New("the account has no key")
-			}
-			r.Accounts = append(r.Accounts, a)
-			return nil
-		}),
-		eachJSON(ctx, from, bindingsTable, func(_ string, b Binding) error {
-			if b.unused() {
-				r.Bindings = append(r.Bindings, b)
-			}
-			return nil
-		}),
-		eachJSON(ctx, from, "x509_crl", func(_ string, list db.CertificateRevocationListInfo) error {
-			r.CRLNumber = big.NewInt(list.Number)
-			return nil
-		}),
-		eachJSON(ctx, from, "revoked_x509_certs", func(key string, info db.RevokedCertificateInfo) error {
-			// step-ca looks a serial number up in decimal. Older versions stored any text, which then had no effect.
-			if serial, ok := new(big.Int).SetString(key, 0); ok && serial.Sign() > 0 {
-				r.Revocations = append(r.Revocations, Revocation{serial, info.RevokedAt, info.ReasonCode})
-			}
-			return nil
-		}))
+
+	err = eachJSON(ctx, from, accountsTable, func(_ string, a Account) error {
+		if a.Key == nil {
+			return errors.New("the account has no key")
+		}
+		r.Accounts = append(r.Accounts, a)
+		return nil
+	})
+	if err != nil {
+		return r, err
+	}
+
+	err = eachJSON(ctx, from, bindingsTable, func(_ string, b Binding) error {
+		if b.unused() {
+			r.Bindings = append(r.Bindings, b)
+		}
+		return nil
+	})
+	if err != nil {
+		return r, err
+	}
+
+	err = eachJSON(ctx, from, "x509_crl", func(_ string, list db.CertificateRevocationListInfo) error {
+		r.CRLNumber = big.NewInt(list.Number)
+		return nil
+	})
+	if err != nil {
+		return r, err
+	}
+
+	err = eachJSON(ctx, from, "revoked_x509_certs", func(key string, info db.RevokedCertificateInfo) error {
+		// step-ca looks a serial number up in decimal. Older versions stored any text, which then had no effect.
+		if serial, ok := new(big.Int).SetString(key, 0); ok && serial.Sign() > 0 {
+			r.Revocations = append(r.Revocations, Revocation{serial, info.RevokedAt, info.ReasonCode})
+		}
+		return nil
+	})
 	return r, err
 }
 
@@ -126,28 +138,36 @@ func readCertificates(ctx context.Context, from nosql.DB) (all []Certificate, _ 
 	if err != nil {
 		return nil, err
 	}
+
+	err = eachJSON(ctx, from, "x509_certs_data", func(serial string, data db.CertificateData) error {
+		if i, ok := positions[serial]; ok && data.Provisioner != nil {
+			all[i].ProvisionerID = data.Provisioner.ID
+			all[i].ProvisionerName = cmp.Or(all[i].ProvisionerName, data.Provisioner.Name)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
 	type ordered struct {
 		Account string `json:"accountID"`
 		Leaf    []byte `json:"leaf"`
 	}
-	return all, errors.Join(
-		eachJSON(ctx, from, "x509_certs_data", func(serial string, data db.CertificateData) error {
-			if i, ok := positions[serial]; ok && data.Provisioner != nil {
-				all[i].ProvisionerID = data.Provisioner.ID
-				all[i].ProvisionerName = cmp.Or(all[i].ProvisionerName, data.Provisioner.Name)
-			}
-			return nil
-		}),
-		eachJSON(ctx, from, "acme_certs", func(_ string, o ordered) error {
-			cert, err := pemutil.ParseCertificate(o.Leaf)
-			if err != nil {
-				return err
-			}
-			if i, ok := positions[cert.SerialNumber.String()]; ok {
-				all[i].Account = o.Account
-			}
-			return nil
-		}))
+	err = eachJSON(ctx, from, "acme_certs", func(_ string, o ordered) error {
+		cert, err := pemutil.ParseCertificate(o.Leaf)
+		if err != nil {
+			return err
+		}
+		if i, ok := positions[cert.SerialNumber.String()]; ok {
+			all[i].Account = o.Account
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
 // each visits the rows of a table. A table that does not exist is empty.

@@ -41,7 +41,7 @@ func (s *Source) prepareRenewals() (err error) {
 // chooseTemplates gives each provisioner the template that its credential gets, and that [Source.renewal] drafts with.
 // If Quorate does not understand step-ca's template, the valid certificates decide the usages.
 func (s *Source) chooseTemplates(now time.Time) (err error) {
-	for i := 0; i < len(s.Provisioners) && err == nil; i++ {
+	for i := range s.Provisioners {
 		p := &s.Provisioners[i]
 		p.form, p.understood = shapeOf(p.Template)
 		if !p.understood {
@@ -53,8 +53,11 @@ func (s *Source) chooseTemplates(now time.Time) (err error) {
 			Name: templateName(p.Name), Kind: authority.Server, Text: p.form.text(s.Config.AuthorityConfig.Template),
 		}
 		p.program, err = s.ca.Compile(def, def.Name)
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // renewal returns the certificate that Quorate would give to the holder of one that has a provisioner. It applies no
@@ -78,10 +81,12 @@ func (s *Source) altered(now time.Time) (all []Stranded) {
 		if s.obstacle(c) != "" {
 			continue
 		}
-		if next, err := s.renewal(c); err == nil {
-			if changes := differences(c.Certificate, next); changes != "" {
-				all = append(all, strand(c, changes))
-			}
+		next, err := s.renewal(c)
+		if err != nil {
+			continue
+		}
+		if changes := differences(c.Certificate, next); changes != "" {
+			all = append(all, strand(c, changes))
 		}
 	}
 	return all

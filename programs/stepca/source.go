@@ -78,10 +78,11 @@ func Read(ctx context.Context, dir string) (*Source, error) {
 		s.Database = database.name
 		if cfg.AuthorityConfig.EnableAdmin {
 			list, rules, err = readAdministered(ctx, database, list)
+			if err != nil {
+				return nil, fmt.Errorf("reading step-ca's database %s: %w", s.Database, err)
+			}
 		}
-		if err == nil {
-			s.Records, err = readRecords(ctx, database)
-		}
+		s.Records, err = readRecords(ctx, database)
 		if err != nil {
 			return nil, fmt.Errorf("reading step-ca's database %s: %w", s.Database, err)
 		}
@@ -129,10 +130,14 @@ func (p stepPath) find(path string) string {
 		_, err := os.Stat(path)
 		return errors.Is(err, os.ErrNotExist)
 	}
-	for rest, found := filepath.ToSlash(path), missing(path); found && rest != ""; {
-		_, rest, found = strings.Cut(rest, "/")
-		if found && !missing(filepath.Join(string(p), rest)) {
-			return filepath.Join(string(p), rest)
+	if !missing(path) {
+		return path
+	}
+	rest := filepath.ToSlash(path)
+	for strings.Contains(rest, "/") {
+		_, rest, _ = strings.Cut(rest, "/")
+		if moved := filepath.Join(string(p), rest); !missing(moved) {
+			return moved
 		}
 	}
 	return path
@@ -164,7 +169,8 @@ func (p stepPath) readChain(cfg *config.Config) ([]*x509.Certificate, error) {
 
 // keyName joins the settings "key" and "kms".
 func (p stepPath) keyName(cfg *config.Config) (string, error) {
-	key, kms := cfg.IntermediateKey, cmp.Or(cfg.KMS, new(kmsapi.Options))
+	key := cfg.IntermediateKey
+	kms := cmp.Or(cfg.KMS, new(kmsapi.Options))
 	scheme, _, _ := strings.Cut(kms.URI, ":")
 	switch kind := strings.ToLower(cmp.Or(string(kms.Type), scheme, "softkms")); {
 	case kind == "pkcs11":
@@ -180,10 +186,15 @@ func (p stepPath) keyName(cfg *config.Config) (string, error) {
 
 // joinPKCS11 returns one URI (RFC 7512) from that of a token, that of a key in it, and an optional PIN.
 func joinPKCS11(token, key, pin string) (string, error) {
-	t, err1 := uri.ParseWithScheme("pkcs11", token)
-	k, err2 := uri.ParseWithScheme("pkcs11", key)
-	if err1 != nil || err2 != nil { // The errors would quote the PIN.
-		return "", errors.New("kms.uri and key in ca.json must both be pkcs11: URIs")
+	// The parser's errors would quote the PIN.
+	notURIs := errors.New("kms.uri and key in ca.json must both be pkcs11: URIs")
+	t, err := uri.ParseWithScheme("pkcs11", token)
+	if err != nil {
+		return "", notURIs
+	}
+	k, err := uri.ParseWithScheme("pkcs11", key)
+	if err != nil {
+		return "", notURIs
 	}
 	name := "pkcs11:" + strings.TrimSuffix(t.Opaque, ";") + ";" + k.Opaque
 	query := t.RawQuery

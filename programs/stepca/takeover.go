@@ -12,7 +12,6 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
-	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -39,10 +38,10 @@ func (s *Source) OpenKey(now time.Time) (key crypto.Signer, err error) {
 	} else {
 		key, err = keystore.Open(s.Key)
 	}
-	if err == nil {
-		err = authority.CheckChain(s.Chain, key.Public(), now)
-	}
 	if err != nil {
+		return nil, input.Usage(err)
+	}
+	if err := authority.CheckChain(s.Chain, key.Public(), now); err != nil {
 		return nil, input.Usage(err)
 	}
 	return key, nil
@@ -76,8 +75,11 @@ func (t *Takeover) Configure(cfg *installation.CreateConfig) {
 // listeners to the plan.
 func (p *Plan) ChoosePorts(port int) (int, error) {
 	port, err := p.predecessor().ChoosePort(port)
+	if err != nil {
+		return 0, err
+	}
 	p.Listeners = p.predecessor().Listeners(installation.Addresses{Host: p.Hosts[0], Port: port})
-	return port, err
+	return port, nil
 }
 
 func (p *Plan) predecessor() *installation.Predecessor {
@@ -106,11 +108,10 @@ func (t *Takeover) fill(ctx context.Context, cfg *operator.Config) error {
 			Now:   t.Now,
 		})
 		for _, g := range t.Plan.Grants {
-			var credential *enroll.Credential
-			err := templates.Add(ctx, g.Template, "")
-			if err == nil {
-				credential, err = d.Credentials.Add(ctx, g.Settings)
+			if err := templates.Add(ctx, g.Template, ""); err != nil {
+				return fmt.Errorf("provisioner %q: %w", g.Provisioner, err)
 			}
+			credential, err := d.Credentials.Add(ctx, g.Settings)
 			if err != nil {
 				return fmt.Errorf("provisioner %q: %w", g.Provisioner, err)
 			}

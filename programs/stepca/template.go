@@ -84,8 +84,9 @@ func commonShape(certs []Certificate) shape {
 // only a common name and the attributes of step-ca's setting authority.template, which may be nil.
 func (s shape) text(defaults *config.ASN1DN) string {
 	attributes := *cmp.Or(defaults, new(config.ASN1DN))
-	attributes.CommonName, attributes.SerialNumber = "\x00", "" // The ledger allows a serial number only for a device.
-	subject, _ := json.Marshal(attributes)                      // Strings always encode.
+	attributes.CommonName = "\x00"
+	attributes.SerialNumber = ""           // The ledger allows a serial number only for a device.
+	subject, _ := json.Marshal(attributes) // Strings always encode.
 	usages, _ := json.Marshal(s.usages)
 	encipher := ""
 	if s.encipher {

@@ -50,13 +50,13 @@ func BuyForeign(ctx context.Context, adminFile string, n int) ([]Identity, error
 			note.Entries = append(note.Entries, cert.Subject.SerialNumber)
 		}
 		der, err := x509.CreateCertificate(rand.Reader, cert, issuer.Certificate, key.Public(), issuer.Key)
-		if err == nil {
-			cert, err = x509.ParseCertificate(der)
-		}
-		all = append(all, Identity{cert, key})
 		if err != nil {
 			return nil, err
 		}
+		if cert, err = x509.ParseCertificate(der); err != nil {
+			return nil, err
+		}
+		all = append(all, Identity{cert, key})
 	}
 	ca := foreign.CA{Name: note.CA, Profile: "small-cell", Certificates: [][]byte{all[0].Certificate.Raw}}
 	if err := api.Call(ctx, http.MethodPost, "/admin/foreign-cas/add", ca, new(foreign.Status)); err != nil {

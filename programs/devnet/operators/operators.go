@@ -148,11 +148,15 @@ func (l *launcher) operators(ctx context.Context) ([]client.Organisation, uint64
 		return nil, 0, err
 	}
 	orgs, err := c.Registry().Organisations(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
 	slices.SortFunc(orgs, func(a, b client.Organisation) int { return strings.Compare(a.Name, b.Name) })
-	return slices.DeleteFunc(orgs, func(o client.Organisation) bool {
+	orgs = slices.DeleteFunc(orgs, func(o client.Organisation) bool {
 		_, err := os.Stat(l.keyFile(o.Name, "service.key"))
 		return o.Roles&ledger.RoleOperator == 0 || err != nil || operator.DeviceDomain(l.namespaces, o.ID) == ""
-	}), head.Size, err
+	})
+	return orgs, head.Size, nil
 }
 
 func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operator, error) {

@@ -8,7 +8,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -87,9 +86,12 @@ func newKey() (crypto.Signer, error) { return ca.GenerateKey(profile.P256, rand.
 
 // newCA creates the chain, and returns the key of the issuing CA.
 func (o *Operator) newCA() (crypto.Signer, error) {
-	rootKey, errRoot := newKey()
+	rootKey, err := newKey()
+	if err != nil {
+		return nil, err
+	}
 	key, err := newKey()
-	if err := errors.Join(errRoot, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	cfg := authority.CAConfig{
@@ -106,8 +108,11 @@ func (o *Operator) newCA() (crypto.Signer, error) {
 	cfg.Key = key
 	cfg.CommonName = "Roaming CA"
 	issuing, err := authority.NewIssuingCA(cfg, root, rootKey)
+	if err != nil {
+		return nil, err
+	}
 	o.Chain = []*x509.Certificate{issuing, root}
-	return key, err
+	return key, nil
 }
 
 func (o *Operator) register(ctx context.Context, key crypto.Signer) error {
@@ -121,10 +126,13 @@ func (o *Operator) register(ctx context.Context, key crypto.Signer) error {
 	}
 	result, err := o.Client.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, registration)}, ledger.EachAlone,
 		time.Now(), o.Admins...)
-	if err == nil && !result.Verdicts[0].Code.OK() {
-		err = fmt.Errorf("registering the CA: %s", result.Verdicts[0].Code)
+	if err != nil {
+		return err
 	}
-	return err
+	if !result.Verdicts[0].Code.OK() {
+		return fmt.Errorf("registering the CA: %s", result.Verdicts[0].Code)
+	}
+	return nil
 }
 
 // Host returns the name of the operator's SEPP.
@@ -163,10 +171,13 @@ func (o *Operator) issue(ctx context.Context, caKey crypto.Signer) error {
 	outcomes, err := publisher.Issue(ctx, []client.Issuance{
 		{Certificate: leaf.Raw, Evidence: ledger.Sum(leaf.RawTBSCertificate)},
 	})
-	if err == nil && !outcomes[0].Code.OK() {
-		err = fmt.Errorf("publishing the SEPP's certificate: %s", outcomes[0].Code)
+	if err != nil {
+		return err
 	}
-	return err
+	if !outcomes[0].Code.OK() {
+		return fmt.Errorf("publishing the SEPP's certificate: %s", outcomes[0].Code)
+	}
+	return nil
 }
 
 // Roots returns a pool with the operator's root.

@@ -47,7 +47,10 @@ func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error
 	}
 	cfg.Records = filepath.Join(string(o.Store), "records")
 	g, err := gate.New(d, cfg)
-	if err = errors.Join(err, cfg.Follower.Update(ctx)); err != nil {
+	if err != nil {
+		return nil, errors.Join(err, d.Stop())
+	}
+	if err := cfg.Follower.Update(ctx); err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
 	d.Start()
@@ -149,11 +152,17 @@ func (s Session) Post(
 	}
 	defer answer.Body.Close()
 	body, err := io.ReadAll(answer.Body)
-	var problem gate.Problem
-	if err == nil && answer.StatusCode >= 400 {
-		err = json.Unmarshal(body, &problem)
+	if err != nil {
+		return answer.StatusCode, "", err
 	}
-	return answer.StatusCode, problem.Cause, err
+	if answer.StatusCode < 400 {
+		return answer.StatusCode, "", nil
+	}
+	var problem gate.Problem
+	if err := json.Unmarshal(body, &problem); err != nil {
+		return answer.StatusCode, "", err
+	}
+	return answer.StatusCode, problem.Cause, nil
 }
 
 // Await sends the request until the answer has a status, for at most a minute. It returns the cause of that answer.

@@ -87,11 +87,14 @@ var matchingCode = regexp.MustCompile(`id="code">(\d+)`)
 // page on which the browser ends up.
 func (s *Subscriber) SignIn(ctx context.Context, b *Browser, v Visit) (*Page, error) {
 	page, err := b.Open(ctx, v.URL, nil)
-	if err == nil && v.Via != "" {
-		page, err = b.Open(ctx, page.path()+"/via/"+v.Via, nil)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if v.Via != "" {
+		page, err = b.Open(ctx, page.path()+"/via/"+v.Via, nil)
+		if err != nil {
+			return nil, err
+		}
 	}
 	form := url.Values{"method": {"phone"}, "phone": {s.Number}, "consent": {"yes"}, "claim": v.Claims}
 	if page, err = b.Open(ctx, page.path()+"/start", form); err != nil {
