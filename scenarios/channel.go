@@ -77,6 +77,7 @@ func (c *Consortium) relayUntil(ctx context.Context, done func(number uint64, ch
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for {
+		// A refused round is no failure yet, because a node may have relayed the same statuses.
 		refusal := relay.Round(ctx, c.Main.Client, c.Client, keys[0], c.Now())
 		chunks, err := relay.Needed(ctx, c.Client, c.Now())
 		if err != nil {

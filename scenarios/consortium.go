@@ -225,12 +225,15 @@ func (c *Consortium) publish(ctx context.Context, n int) ([]*Device, error) {
 // operate submits operations that must all be accepted.
 func (c *Consortium) operate(ctx context.Context, bodies [][]byte, keys []ledger.Signer) ([]ledger.Verdict, error) {
 	result, err := c.Client.Operate(ctx, bodies, ledger.EachAlone, c.Now(), keys...)
+	if err != nil {
+		return nil, err
+	}
 	for _, v := range result.Verdicts {
 		if !v.Code.OK() {
 			return nil, &reason.Error{Code: v.Code}
 		}
 	}
-	return result.Verdicts, err
+	return result.Verdicts, nil
 }
 
 // Revoke implements World.

@@ -33,10 +33,11 @@ func Ratio(a, b int64) *Decimal { return (*Decimal)(big.NewRat(a, b)) }
 // UnmarshalJSON accepts what ParseDecimal does, with or without quotes.
 func (d *Decimal) UnmarshalJSON(text []byte) error {
 	parsed, err := ParseDecimal(string(bytes.Trim(text, `"`)))
-	if err == nil {
-		d.rat().Set(parsed.rat())
+	if err != nil {
+		return err
 	}
-	return err
+	d.rat().Set(parsed.rat())
+	return nil
 }
 
 // MarshalText returns the result of String.

@@ -108,8 +108,11 @@ func (s *Session) Serve(e Endpoint, h http.Handler) error {
 		return input.Usage(fmt.Errorf("--listen: %w", err))
 	}
 	d, err := s.NewDaemon(e.Settings, s.Log(e))
-	if d == nil {
+	if err != nil {
 		return err
+	}
+	if d == nil {
+		return nil // The command was run with --check.
 	}
 	d.WatchDisk(e.StateDir)
 	config := d.TLSConfig()
@@ -117,10 +120,10 @@ func (s *Session) Serve(e Endpoint, h http.Handler) error {
 		config.ClientAuth = tls.RequireAnyClientCert
 	}
 	url, err := serve(d, e.Listen, config, h)
-	if err == nil {
-		err = s.Print(map[string]string{"url": url}, "Listening on %s", url)
-	}
 	if err != nil {
+		return errors.Join(err, d.Stop())
+	}
+	if err := s.Print(map[string]string{"url": url}, "Listening on %s", url); err != nil {
 		return errors.Join(err, d.Stop())
 	}
 	return d.Wait(s.Cmd.Context())
@@ -131,12 +134,17 @@ func (s *Session) Log(e Endpoint) *slog.Logger { return e.Logger(s.Cmd.ErrOrStde
 
 // serve starts a daemon with one listener, and returns its URL.
 func serve(d *daemon.Daemon, address string, config *tls.Config, h http.Handler) (url string, err error) {
-	at, err := d.Listen(daemon.Listener{Name: "listen", Address: address, TLS: config, Probes: true,
-		// for large downloads
+	listener := daemon.Listener{
+		Name:    "listen",
+		Address: address,
+		TLS:     config,
+		Probes:  true,
 		Tune: func(s *http.Server) {
 			s.ReadTimeout = time.Minute
-			s.WriteTimeout = time.Hour
-		}}, h)
+			s.WriteTimeout = time.Hour // for large downloads
+		},
+	}
+	at, err := d.Listen(listener, h)
 	if err != nil {
 		return "", err
 	}

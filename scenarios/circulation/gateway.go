@@ -121,10 +121,11 @@ func (g gateway) forDevices(next http.HandlerFunc) http.HandlerFunc {
 
 func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
-	if err == nil {
-		err = checkCatalogRequest(body)
-	}
 	if err != nil {
+		writeError(w, http.StatusBadRequest, "invalid-request", err.Error())
+		return
+	}
+	if err := checkCatalogRequest(body); err != nil {
 		writeError(w, http.StatusBadRequest, "invalid-request", err.Error())
 		return
 	}
@@ -212,10 +213,12 @@ func (g gateway) authorise(ctx context.Context, terms scenarios.Args) (entry, er
 	}
 	terms["subject"] = []byte(e.Subject)
 	var recipient string
-	err = g.Ledger.Query(ctx, Contract, "may_fetch", terms, &recipient)
-	terms["recipient"] = recipient
-	if err != nil || len(d.Marks) == 0 {
+	if err := g.Ledger.Query(ctx, Contract, "may_fetch", terms, &recipient); err != nil {
 		return e, err
+	}
+	terms["recipient"] = recipient
+	if len(d.Marks) == 0 {
+		return e, nil
 	}
 	// A node must not choose the tolerances, so they come from the verified listing.
 	if d, err = getDataset(ctx, g.Ledger, fmt.Sprint(terms["dataset"])); err != nil {
@@ -240,8 +243,11 @@ func (e entry) copyFor(w io.Writer, recipient string) (digest, marked []byte, _ 
 	}
 	marked, markErr := markCopy(w, e.watermark, io.TeeReader(file, hash), recipient)
 	// An altered file may not parse. The contract then refuses its digest, which names the real cause.
-	if _, err := io.Copy(hash, file); err != nil || !bytes.Equal(hash.Sum(nil), e.digest) {
-		return hash.Sum(nil), marked, err
+	if _, err := io.Copy(hash, file); err != nil {
+		return nil, nil, err
+	}
+	if !bytes.Equal(hash.Sum(nil), e.digest) {
+		return hash.Sum(nil), marked, nil
 	}
 	return e.digest, marked, markErr
 }

@@ -81,8 +81,11 @@ func ReadPath(ctx context.Context, l scenarios.Ledger, id string) (p Path, _ err
 	}
 	slices.Reverse(p.Ancestors)
 	err = l.Query(ctx, Contract, "provisions", scenarios.Args{"dataset": id}, &p.Releases)
+	if err != nil {
+		return p, err
+	}
 	slices.Reverse(p.Releases)
-	return p, err
+	return p, nil
 }
 
 // ByRecipient returns the number of releases to each organisation.

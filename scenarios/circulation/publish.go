@@ -124,8 +124,9 @@ func Publish(
 			return nil, err
 		}
 	}
-	_, missing := readEntry(store, d.Digest)
-	if missing != nil {
+	_, err = readEntry(store, d.Digest)
+	known := err == nil
+	if !known {
 		if err := scenarios.WritePrivate(entryFile(store, d.Digest), e); err != nil {
 			return nil, err
 		}
@@ -141,12 +142,15 @@ func Publish(
 		}
 		return nil, err
 	}
-	if missing == nil { // The owner publishes a withdrawn dataset again, and its file may have moved.
+	if known { // The owner publishes a withdrawn dataset again, and its file may have moved.
 		if err := scenarios.WritePrivate(entryFile(store, d.Digest), e); err != nil {
 			return nil, err
 		}
 	}
-	return d, scenarios.Decode(results[0].Result, &d.Price)
+	if err := scenarios.Decode(results[0].Result, &d.Price); err != nil {
+		return nil, err
+	}
+	return d, nil
 }
 
 // read reads a publication's file, and returns its listing and its entry.

@@ -64,7 +64,7 @@ func Ask(ctx context.Context, l scenarios.Ledger, q Query, providers []Provider)
 		return nil, input.Usage(err)
 	}
 	findings := []Finding{}
-	errs := []error{}
+	var errs []error
 	for _, p := range providers {
 		found, err := p.ask(ctx, l, keys[p.Name], requests[p.Name])
 		if err != nil {
@@ -289,6 +289,7 @@ pseudonym for each provider. A provider without a valid consent answers as if it
 		for _, f := range findings {
 			fmt.Fprintf(&text, "%s %s %s\n", f.Provider, f.Dataset, f.describe())
 		}
+		// The other providers' records are printed even if one provider has failed.
 		return errors.Join(err, s.Print(findings, "%sVerified records: %d", &text, len(findings)))
 	})
 }

@@ -133,6 +133,7 @@ func (g gateway) records(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		line.Result = "failed"
 	}
+	// The audit file records a failed search too.
 	if err := errors.Join(err, g.audit(line)); err != nil {
 		g.fail(w, err)
 		return
@@ -147,8 +148,11 @@ func (g gateway) permit(ctx context.Context, key []byte, q recordsRequest) (*per
 	terms := scenarios.Args{"provider": g.Owner, "key": key, "organisation": q.Organisation,
 		"consent": q.Consent, "inquiry": q.Inquiry}
 	var reported *permit
-	if err := g.Ledger.Query(ctx, Contract, "may_query", terms, &reported); err != nil || reported == nil {
+	if err := g.Ledger.Query(ctx, Contract, "may_query", terms, &reported); err != nil {
 		return nil, err
+	}
+	if reported == nil {
+		return nil, nil
 	}
 	if q.Consent == "" && q.Inquiry == "" {
 		return &permit{Pseudonym: key, Operator: q.Organisation}, nil
@@ -210,8 +214,12 @@ func (g gateway) search(ctx context.Context, p *permit, subject string, line *au
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if covered, err := p.coversSubject(g.Store, subject); err != nil || !covered {
+	covered, err := p.coversSubject(g.Store, subject)
+	if err != nil {
 		return nil, err
+	}
+	if !covered {
+		return nil, nil
 	}
 	var found []Record
 	for _, d := range tables {
@@ -329,10 +337,14 @@ func commitRecords(path, column string) (digest, secret []byte, _ error) {
 }
 
 // audit appends a line to the audit file, and returns once it is durable. The file may be moved away at any time.
-func (g gateway) audit(line auditRecord) error {
+func (g gateway) audit(line auditRecord) (err error) {
 	file, err := os.OpenFile(filepath.Join(g.Store, auditFile), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	return errors.Join(json.NewEncoder(file).Encode(line), file.Sync(), file.Close())
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if err := json.NewEncoder(file).Encode(line); err != nil {
+		return err
+	}
+	return file.Sync()
 }

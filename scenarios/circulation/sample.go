@@ -33,13 +33,15 @@ func sample(s *scenarios.Stage) func(int) {
 			id := d["id"].(string)
 			digest := sha256.Sum256([]byte(id))
 			if i == n-1 {
-				d["grade"], d["digest"] = "open", digest[:]
+				d["grade"] = "open"
+				d["digest"] = digest[:]
 				s.Call(owner, Contract, "publish", d, m.gateway)
 			}
 			if i == 0 && n > 1 {
 				continue // Buyers prefer the corrected version.
 			}
-			buyer, purchase := buyers[n*(i+1)%4%len(buyers)], fmt.Sprintf("P%d-%d", n, i)
+			buyer := buyers[n*(i+1)%4%len(buyers)]
+			purchase := fmt.Sprintf("P%d-%d", n, i)
 			s.Call(buyer, Contract, "buy", scenarios.Args{"id": purchase, "dataset": id})
 			provide = append(provide, scenarios.Call{Contract: Contract, Command: "provide",
 				Cosigners: []crypto.Signer{m.gateway}, Arguments: scenarios.Args{"dataset": id, "digest": digest[:],

@@ -61,10 +61,13 @@ func openWatermark(d Dataset, keyFile string) (watermark.Scheme, error) {
 		return watermark.Scheme{}, fmt.Errorf("the dataset %q has no watermark", d.ID)
 	}
 	key, err := os.ReadFile(keyFile)
-	if sum := sha256.Sum256(key); err == nil && !bytes.Equal(sum[:], d.MarkKey) {
-		err = fmt.Errorf("%s is not the watermark key of the dataset %q", keyFile, d.ID)
+	if err != nil {
+		return watermark.Scheme{}, err
 	}
-	return watermark.Scheme{Key: key, Columns: d.Marks}, err
+	if sum := sha256.Sum256(key); !bytes.Equal(sum[:], d.MarkKey) {
+		return watermark.Scheme{}, fmt.Errorf("%s is not the watermark key of the dataset %q", keyFile, d.ID)
+	}
+	return watermark.Scheme{Key: key, Columns: d.Marks}, nil
 }
 
 // markCopy writes a recipient's copy of the published file, and returns the copy's SHA-256.
@@ -207,11 +210,16 @@ digest. The provider can forge any copy, so a match is a lead and not a proof.`,
 		var text strings.Builder
 		for _, r := range deliveries {
 			text.WriteString(r.describe())
-			if !r.Genuine && err == nil {
-				err = reason.New(scenarios.Refusal(altered),
+		}
+		if err := s.Print(deliveries, "%sReleases: %d", &text, len(deliveries)); err != nil {
+			return err
+		}
+		for _, r := range deliveries {
+			if !r.Genuine {
+				return reason.New(scenarios.Refusal(altered),
 					"release %d recorded a copy that does not derive from the published file", r.Number)
 			}
 		}
-		return errors.Join(s.Print(deliveries, "%sReleases: %d", &text, len(deliveries)), err)
+		return nil
 	})
 }

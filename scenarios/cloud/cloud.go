@@ -112,13 +112,14 @@ reported are skipped.`,
 		}
 		defer file.Close()
 		days, err := ReadTraffic(file)
-		if err == nil {
-			days, err = Select(days, *first, *last, *shift)
-		}
 		if err != nil {
 			return input.Usage(fmt.Errorf("%s: %w", args[1], err))
 		}
+		if days, err = Select(days, *first, *last, *shift); err != nil {
+			return input.Usage(fmt.Errorf("%s: %w", args[1], err))
+		}
 		outcome, err := Report(s.Cmd.Context(), s.Ledger, args[0], days)
+		// A refused day does not stop the others, so the counts are printed after an error too.
 		return errors.Join(err, s.Print(outcome, "Reported %d days, and skipped %d that were already reported.",
 			outcome.Reported, outcome.Skipped))
 	})

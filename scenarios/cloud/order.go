@@ -2,7 +2,6 @@ package cloud
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -81,12 +80,21 @@ func parseOrder(body []byte) (*order, error) {
 			return nil, errors.New(rule.message)
 		}
 	}
-	return o, cmp.Or(
-		onlyFields("", o.document,
-			"category channel description externalId note notificationContact priority productOrderItem relatedParty requestedCompletionDate requestedInitialState requestedStartDate"),
-		onlyFields("productOrderItem[0].", o.item, "action id note product productOrderItem quantity"),
-		onlyFields("productOrderItem[0].product.", product,
-			"description isBundle name productCharacteristic productSpecification"))
+	err := onlyFields("", o.document,
+		"category channel description externalId note notificationContact priority productOrderItem relatedParty requestedCompletionDate requestedInitialState requestedStartDate")
+	if err != nil {
+		return nil, err
+	}
+	err = onlyFields("productOrderItem[0].", o.item, "action id note product productOrderItem quantity")
+	if err != nil {
+		return nil, err
+	}
+	err = onlyFields("productOrderItem[0].product.", product,
+		"description isBundle name productCharacteristic productSpecification")
+	if err != nil {
+		return nil, err
+	}
+	return o, nil
 }
 
 // onlyFields refuses any field but the listed ones and TMF's type annotations. Others, such as itemPrice or itemTerm,
@@ -143,8 +151,11 @@ type record struct {
 
 // present returns the order with its id and the state that the ledger has for it.
 func (o *order) present(id string, r record) object {
-	o.document["id"], o.document["href"], o.document["state"] = id, "/productOrder/"+id, r.State
-	o.item["state"], o.item["quantity"] = r.State, o.quantity
+	o.document["id"] = id
+	o.document["href"] = "/productOrder/" + id
+	o.document["state"] = r.State
+	o.item["state"] = r.State
+	o.item["quantity"] = o.quantity
 	for field, unix := range map[string]int64{"creationDate": r.Ordered, "completionDate": r.Completed} {
 		delete(o.document, field)
 		if unix != 0 {

@@ -67,8 +67,8 @@ func (p portal) route(success int, handle func(context.Context, *http.Request) (
 		ctx, cancel := context.WithTimeout(r.Context(), ledgerTimeout)
 		defer cancel()
 		status := success
-		answer := object(nil)
-		err := error(nil)
+		var answer object
+		var err error
 		if p.Token != "" &&
 			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+p.Token)) != 1 {
 			w.Header().Set("WWW-Authenticate", "Bearer")
@@ -86,7 +86,8 @@ func (p portal) route(success int, handle func(context.Context, *http.Request) (
 				p.Log.Error("handling an order", "error", err)
 				e = &apiError{http.StatusInternalServerError, "internal", "the portal failed; its log has the cause"}
 			}
-			status, answer = e.status, object{
+			status = e.status
+			answer = object{
 				"@type":  "Error",
 				"code":   e.code,
 				"reason": e.reason,
@@ -185,14 +186,19 @@ func (p portal) retrieve(ctx context.Context, r *http.Request) (object, error) {
 	if len(id) > 64 || strings.Trim(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") != "" {
 		return nil, notFound
 	}
-	var current record
 	body, err := os.ReadFile(p.file(id))
-	if err == nil {
-		err = p.Ledger.Get(ctx, Contract, "order/"+id, &current)
-	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ledger.ErrNotFound) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notFound
-	} else if err != nil {
+	}
+	if err != nil {
+		return nil, fmt.Errorf("order %s: %w", id, err)
+	}
+	var current record
+	err = p.Ledger.Get(ctx, Contract, "order/"+id, &current)
+	if errors.Is(err, ledger.ErrNotFound) {
+		return nil, notFound
+	}
+	if err != nil {
 		return nil, fmt.Errorf("order %s: %w", id, err)
 	}
 	o, err := parseOrder(body)

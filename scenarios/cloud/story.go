@@ -64,7 +64,10 @@ func (h *shop) startPortal(token string) (stop func()) {
 	})
 	h.Check(err)
 	h.server = h.Serve(h.portalMeter, handler)
-	return func() { h.server.Close(); os.RemoveAll(h.dir) }
+	return func() {
+		h.server.Close()
+		os.RemoveAll(h.dir)
+	}
 }
 
 // request sends a request to the portal and checks the status of the answer.
@@ -122,7 +125,9 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 
 	got, err := Bill(s.Ctx, s.Ledger(portalOwner), s.Sealer(portalOwner), id, start, start.AddDate(0, 0, 14))
 	s.Check(err)
-	want.UnitDays, want.Disputed, want.Unreported = 21, []string{days[5].Start.Format(time.DateOnly)}, []string{}
+	want.UnitDays = 21
+	want.Disputed = []string{days[5].Start.Format(time.DateOnly)}
+	want.Unreported = []string{}
 	s.Equal("invoice", got, want)
 	s.Narrate("Invoice: %d peak and %d off-peak bytes cost %d cents, and the fees are %d.",
 		got.PeakBytes, got.OffPeakBytes, got.Traffic, got.Fees)

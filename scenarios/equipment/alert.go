@@ -36,10 +36,11 @@ type exposure struct {
 
 func (e exposure) plus(u *Unit, now int64) exposure {
 	if i := slices.IndexFunc(u.Faults, u.counts); i >= 0 {
-		e.failed = e.failed + 1
+		e.failed++
 		now = u.Faults[i].Opened
 	}
-	e.assets, e.years = e.assets+1, e.years+u.yearsBetween(0, now)
+	e.assets++
+	e.years += u.yearsBetween(0, now)
 	return e
 }
 

@@ -69,6 +69,7 @@ func runImport(s *scenarios.Session, args []string) error {
 	if len(summary.Kept) > 0 {
 		text += fmt.Sprintf("\nThese assets keep a state that differs from the file's: %q", summary.Kept)
 	}
+	// A refused line does not stop the others, so the summary is printed after an error too.
 	return errors.Join(err, s.Print(summary, "%s", text))
 }
 

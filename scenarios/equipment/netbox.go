@@ -61,10 +61,10 @@ func ParseNetBox(data []byte) ([]Device, error) {
 			Vendor: f["manufacturer"], Model: f["type"], State: stateOf(f["status"]), Batch: f["batch"]}
 		if date := f["manufactured"]; date != "" {
 			made, err := time.Parse(time.DateOnly, date)
-			a.Made = made.Unix()
-			if err != nil || a.Made <= 0 {
+			if err != nil || made.Unix() <= 0 {
 				return nil, row.Errorf("the date of manufacture %q is not a date such as 2024-03-31", date)
 			}
+			a.Made = made.Unix()
 		}
 		for _, title := range append(required, "name", "batch") {
 			if len(f[title]) > maxField {
@@ -143,7 +143,8 @@ func plan(devices []Device, sites, assets []Asset) (calls []scenarios.Call, line
 			state = old.State
 			old.State = d.State
 		}
-		d.Batch, d.Made = cmp.Or(d.Batch, old.Batch), cmp.Or(d.Made, old.Made)
+		d.Batch = cmp.Or(d.Batch, old.Batch)
+		d.Made = cmp.Or(d.Made, old.Made)
 		if old != d.Asset {
 			add("asset", d.arguments())
 		}

@@ -217,8 +217,7 @@ func (u *Unit) ages() (ages []age) {
 		return nil
 	}
 	born := cmp.Or(u.Made, u.Service[0].Time)
-	from := int64(0)
-	younger := int64(0)
+	var from, younger int64
 	for _, older := range []int64{1, 2, 3, 5} {
 		ages = append(ages, age{fmt.Sprintf("%d-%d", younger, older), from, born + older*year})
 		from = born + older*year

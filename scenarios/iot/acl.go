@@ -66,12 +66,14 @@ func newACL(members []member, bridge string, authorities *x509.CertPool, now tim
 	fmt.Fprintf(&b, "# The Quorate bridge writes this file, and overwrites any change.\n\n")
 	fmt.Fprintf(&b, "pattern write %s%%u\npattern read %s%%u\n", callsTopic, resultsTopic)
 	for _, m := range members {
+		device := fmt.Sprintf("%x", []byte(m.Device))
 		user, err := m.userName(authorities, now)
-		if err == nil && user == bridge {
-			err = fmt.Errorf("%q is the bridge's own name", user)
-		}
 		if err != nil {
-			list.omitted[fmt.Sprintf("%x", []byte(m.Device))] = err
+			list.omitted[device] = err
+			continue
+		}
+		if user == bridge {
+			list.omitted[device] = fmt.Errorf("%q is the bridge's own name", user)
 			continue
 		}
 		list.devices++

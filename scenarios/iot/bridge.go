@@ -83,20 +83,22 @@ func Connect(ctx context.Context, cfg Config) (*Bridge, error) {
 		offer(subscribed, err)
 	})
 	b.mqtt = mqtt.NewClient(options)
-	err := await(ctx, b.mqtt.Connect())
-	if err == nil {
-		err = <-subscribed
-	}
-	if err != nil {
-		err = fmt.Errorf("connecting to the broker %s: %w", cfg.Broker, err)
-	} else {
-		err = b.updateACL(ctx)
-	}
-	if err != nil {
+	if err := b.start(ctx, subscribed); err != nil {
 		b.mqtt.Disconnect(0)
 		return nil, err
 	}
 	return b, nil
+}
+
+// start connects to the broker, waits for the result of the subscription, and has the broker load the first list.
+func (b *Bridge) start(ctx context.Context, subscribed <-chan error) error {
+	if err := await(ctx, b.mqtt.Connect()); err != nil {
+		return fmt.Errorf("connecting to the broker %s: %w", b.cfg.Broker, err)
+	}
+	if err := <-subscribed; err != nil {
+		return fmt.Errorf("connecting to the broker %s: %w", b.cfg.Broker, err)
+	}
+	return b.updateACL(ctx)
 }
 
 // clientOptions returns the options for an MQTT 3.1.1 connection with a client certificate.

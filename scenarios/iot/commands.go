@@ -73,8 +73,11 @@ func (f *bridgeFlags) run(s *scenarios.Session, _ []string) error {
 	}
 	cfg.Log = settings.Logger(s.Cmd.ErrOrStderr())
 	d, err := s.NewDaemon(settings, cfg.Log)
-	if d == nil {
+	if err != nil {
 		return err
+	}
+	if d == nil {
+		return nil // The command was run with --check.
 	}
 	d.CertificatesExpire("tls_certificate", f.cert)
 	d.CertificatesExpire("trust_store_ca", f.ca)
@@ -82,10 +85,10 @@ func (f *bridgeFlags) run(s *scenarios.Session, _ []string) error {
 	d.WatchDisk(filepath.Dir(f.acl))
 	cfg.Report = d.Reported("acl")
 	ctx := s.Cmd.Context()
-	var bridge *Bridge
-	if cfg.Channel, err = s.Client.Channel(ctx); err == nil {
-		bridge, err = Connect(ctx, cfg)
+	if cfg.Channel, err = s.Client.Channel(ctx); err != nil {
+		return errors.Join(err, d.Stop())
 	}
+	bridge, err := Connect(ctx, cfg)
 	if err != nil {
 		return errors.Join(err, d.Stop())
 	}

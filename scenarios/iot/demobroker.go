@@ -111,8 +111,14 @@ func withBroker(s *scenarios.Stage, program string, authority tls.Certificate, c
 	s.Check(err)
 	ctx, cancel := context.WithCancel(s.Ctx)
 	done := make(chan struct{})
-	go func() { bridge.Run(ctx); close(done) }()
-	b.cleanup = append(b.cleanup, func() { cancel(); <-done })
+	go func() {
+		bridge.Run(ctx)
+		close(done)
+	}()
+	b.cleanup = append(b.cleanup, func() {
+		cancel()
+		<-done
+	})
 	f(b)
 }
 
@@ -142,8 +148,14 @@ func (b *demoBroker) start(program string) {
 	cmd.Stderr = &log
 	b.s.Check(cmd.Start())
 	exited := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(exited) }()
-	b.cleanup = append(b.cleanup, func() { _ = cmd.Process.Kill(); <-exited })
+	go func() {
+		_ = cmd.Wait()
+		close(exited)
+	}()
+	b.cleanup = append(b.cleanup, func() {
+		_ = cmd.Process.Kill()
+		<-exited
+	})
 	for deadline := time.Now().Add(storyPatience); time.Now().Before(deadline); {
 		if conn, err := net.Dial("tcp", b.address); err == nil {
 			conn.Close()

@@ -120,7 +120,8 @@ func (h *household) quarantine() scenarios.Call {
 }
 
 func (h *household) restore() {
-	s, camera := h.s, scenarios.Args{"device": h.s.KeyID(h.camera)}
+	s := h.s
+	camera := scenarios.Args{"device": s.KeyID(h.camera)}
 	h.allows(1)
 	s.Refused(scenarios.Refusal(notTheOwner), "op-one", call("home", "restore", camera, h.gateway))
 	s.Submit("op-one", call("home", "restore", camera, h.owner))

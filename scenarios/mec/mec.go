@@ -112,6 +112,7 @@ sensor. The readings count from now. If the file is malformed or a key is missin
 		accepted, err := Replay(s.Cmd.Context(), s.Ledger, readings, func(bay string) (crypto.Signer, error) {
 			return scenarios.OpenKey(filepath.Join(*dir, bay+".key"))
 		})
+		// A refused line does not stop the others, so the counts are printed after an error too.
 		return errors.Join(err, s.Print(map[string]int{"readings": len(readings), "accepted": accepted},
 			"Readings in the file: %d. Accepted: %d.", len(readings), accepted))
 	})}

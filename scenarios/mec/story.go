@@ -39,7 +39,8 @@ func newTown(s *scenarios.Stage, file []byte) *town {
 	s.Deploy(name, source, scenarios.Args{"operator": "op-one", "cap": 1_000_000, "arbiter": "regulator"})
 	s.Appoint("op-one", name, "administrator", "", s.ServiceKey("op-one"))
 	t := &town{Stage: s, sensors: map[string]*scenarios.Device{}}
-	t.owner, t.bays = t.persons(1)[0], t.parse(file)
+	t.owner = t.persons(1)[0]
+	t.bays = t.parse(file)
 	var calls []scenarios.Call
 	for i, sensor := range s.Devices("op-one", len(t.bays)) {
 		t.sensors[t.bays[i].Bay] = sensor

@@ -133,7 +133,8 @@ func Parse(data []byte) (*File, error) {
 				sums = append(sums, r)
 				continue
 			}
-			sums[j].Usage, sums[j].Taxes = sums[j].Usage.Add(r.Usage), sums[j].Taxes.Add(r.Taxes)
+			sums[j].Usage = sums[j].Usage.Add(r.Usage)
+			sums[j].Taxes = sums[j].Taxes.Add(r.Taxes)
 			if r.Charges != nil {
 				sums[j].Charges = sums[j].Charges.Add(r.Charges)
 			}

@@ -52,7 +52,10 @@ func (r *record) check(direction string) error {
 	case !monthForm.MatchString(string(r.Month)):
 		return fmt.Errorf("yearMonth %.50s is not a month such as 203001", r.Month)
 	}
-	return cmp.Or(checkCurrency(r.Currency), checkUnit(r.Units))
+	if err := checkCurrency(r.Currency); err != nil {
+		return err
+	}
+	return checkUnit(r.Units)
 }
 
 // A scope is the traffic that one service of a tariff prices.
@@ -72,7 +75,7 @@ func checkTariff(f *File, party, partner string) error {
 	var priced []scope
 	for _, name := range slices.Sorted(maps.Keys(f.Discounts)) {
 		d := f.Discounts[name]
-		if err := cmp.Or(checkCurrency(d.Currency), d.checkCondition(), d.checkServices(&priced)); err != nil {
+		if err := d.check(&priced); err != nil {
 			return invalid("discounts.%s: %v", name, err)
 		}
 		if d.Condition.Kind != unconditional && party != "" && name != party && name != partner {
@@ -100,8 +103,21 @@ func (f *File) checkCurrencies() error {
 	return checkCurrency(f.Currency)
 }
 
+// check checks a discount, and adds its services to those that are priced.
+func (d *discount) check(priced *[]scope) error {
+	if err := checkCurrency(d.Currency); err != nil {
+		return err
+	}
+	if err := d.checkCondition(); err != nil {
+		return err
+	}
+	return d.checkServices(priced)
+}
+
 func (d *discount) checkCondition() error {
-	switch kind, value := d.Condition.Kind, d.Condition.Commitment.Value; {
+	kind := d.Condition.Kind
+	value := d.Condition.Commitment.Value
+	switch {
 	case kind != unconditional && kind != contractRevenue && kind != dealRevenue:
 		return fmt.Errorf("the condition %.50q is not %s, %s or %s", kind, unconditional, contractRevenue, dealRevenue)
 	case kind == unconditional && value.Cmp(nil) != 0:
@@ -123,17 +139,20 @@ func (d *discount) checkServices(priced *[]scope) error {
 		}
 		for _, s := range group.Services {
 			this := scope{s.Service, group.HomeTadigs, group.VisitorTadigs}
-			switch p := cmp.Or(s.UsagePricing, s.AccessPricing); {
+			p := cmp.Or(s.UsagePricing, s.AccessPricing)
+			switch {
 			case s.Service == "":
 				return fmt.Errorf("a service of serviceGroups[%d] has no name", i)
 			case p == nil:
 				return fmt.Errorf("service %q has neither usagePricing nor accessPricing", s.Service)
 			case s.UsagePricing != nil && s.AccessPricing != nil:
 				return fmt.Errorf("service %q has both usagePricing and accessPricing", s.Service)
-			default:
-				if err := cmp.Or(p.check(), this.checkNew(*priced)); err != nil {
-					return fmt.Errorf("service %q: %w", s.Service, err)
-				}
+			}
+			if err := p.check(); err != nil {
+				return fmt.Errorf("service %q: %w", s.Service, err)
+			}
+			if err := this.checkNew(*priced); err != nil {
+				return fmt.Errorf("service %q: %w", s.Service, err)
 			}
 			*priced = append(*priced, this)
 		}
@@ -150,7 +169,9 @@ func (s scope) checkNew(priced []scope) error {
 		if other.service != s.service {
 			continue
 		}
-		if i, j := common(s.home, other.home), common(s.visitors, other.visitors); i >= 0 && j >= 0 {
+		i := common(s.home, other.home)
+		j := common(s.visitors, other.visitors)
+		if i >= 0 && j >= 0 {
 			return fmt.Errorf("the traffic from %q in %q has two prices", s.home[i], s.visitors[j])
 		}
 	}
@@ -164,7 +185,10 @@ func (p *pricing) check() error {
 	case plan.Rate != nil && cmp.Or(plan.BalancedRate, plan.UnbalancedRate) != nil:
 		return errors.New("the rating plan mixes a rate with balanced pricing")
 	case plan.Rate != nil:
-		return cmp.Or(checkUnit(p.Unit), plan.Rate.check())
+		if err := checkUnit(p.Unit); err != nil {
+			return err
+		}
+		return plan.Rate.check()
 	case plan.BalancedRate == nil && plan.UnbalancedRate == nil:
 		return errors.New("the rating plan has no rate")
 	case plan.BalancedRate == nil:
@@ -172,7 +196,13 @@ func (p *pricing) check() error {
 	case plan.UnbalancedRate == nil:
 		return errors.New("the rating plan has no unbalancedRate")
 	default:
-		return cmp.Or(checkUnit(p.Unit), plan.BalancedRate.check(), plan.UnbalancedRate.check())
+		if err := checkUnit(p.Unit); err != nil {
+			return err
+		}
+		if err := plan.BalancedRate.check(); err != nil {
+			return err
+		}
+		return plan.UnbalancedRate.check()
 	}
 }
 

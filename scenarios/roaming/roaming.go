@@ -118,11 +118,14 @@ func (o *options) setLimit(text string) error {
 		return err
 	}
 	cents, err := amount.Mul(scenarios.Ratio(100, 1)).Round()
+	if err != nil {
+		return err
+	}
 	if negative {
 		cents = -cents
 	}
 	o.Limit = &cents
-	return err
+	return nil
 }
 
 func parseFiles(paths []string) (files []*File, _ error) {
@@ -132,22 +135,15 @@ func parseFiles(paths []string) (files []*File, _ error) {
 			return nil, input.Usage(err)
 		}
 		f, err := Parse(data)
-		if err == nil && f.Usage == nil {
-			err = invalid("it has no usage")
-		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		if f.Usage == nil {
+			return nil, fmt.Errorf("%s: %w", path, invalid("it has no usage"))
 		}
 		files = append(files, f)
 	}
 	return files, nil
-}
-
-func printResult(s *scenarios.Session, r Result, err error) error {
-	if err != nil {
-		return err
-	}
-	return s.Print(r, "%s", r.table())
 }
 
 // table cuts long names, because every row is padded to the longest, and the partner can choose them.
@@ -172,7 +168,10 @@ func runRate(s *scenarios.Session, args []string) error {
 		return err
 	}
 	r, err := Rate(files[0], files[0], nil, "", "")
-	return printResult(s, r, err)
+	if err != nil {
+		return err
+	}
+	return s.Print(r, "%s", r.table())
 }
 
 func runCompare(s *scenarios.Session, args []string) error {
@@ -207,11 +206,12 @@ func (o *options) runSend(s *scenarios.Session, args []string) error {
 		return input.Usage(err)
 	}
 	command := s.Cmd.Name()
-	kind := s.Cmd.Name()
+	kind := command
 	arguments := scenarios.Args{}
 	o.Ledger = s.Ledger
 	if command == "propose" {
-		kind, arguments = o.kind, scenarios.Args{
+		kind = o.kind
+		arguments = scenarios.Args{
 			"kind": o.kind, "replaces": o.replaces, "arbiter": o.arbiter, "until": o.until, "year": o.year,
 		}
 	}
@@ -251,7 +251,10 @@ func (o *options) runSign(s *scenarios.Session, args []string) error {
 func (o *options) runSettle(s *scenarios.Session, _ []string) error {
 	o.Ledger = s.Ledger
 	r, err := o.Settle(s.Cmd.Context(), o.alone)
-	return printResult(s, r, err)
+	if err != nil {
+		return err
+	}
+	return s.Print(r, "%s", r.table())
 }
 
 func (o *options) runAccept(s *scenarios.Session, _ []string) error {

@@ -2,7 +2,6 @@ package roaming
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto"
 	"encoding/json"
@@ -68,7 +67,8 @@ func (s Side) Send(
 		return ref, nil, err
 	}
 	call := s.call(command, arguments)
-	call.Arguments["month"], call.Arguments["sealed"] = s.Month, ref.Commitment[:]
+	call.Arguments["month"] = s.Month
+	call.Arguments["sealed"] = ref.Commitment[:]
 	result, err = scenarios.Do(ctx, s.Ledger, call)
 	return ref, result, err
 }
@@ -83,7 +83,8 @@ func (s Side) Sign(ctx context.Context, ref sealedvalue.Ref, terms scenarios.Arg
 		return false, err
 	}
 	call := s.call("sign", terms)
-	call.Arguments["month"], call.Arguments["sealed"] = s.Month, ref.Commitment[:]
+	call.Arguments["month"] = s.Month
+	call.Arguments["sealed"] = ref.Commitment[:]
 	agreed, err := scenarios.Do(ctx, s.Ledger, call)
 	return agreed == true, err
 }
@@ -159,8 +160,10 @@ func (s Side) month(ctx context.Context) (m month, _ error) {
 	if err != nil {
 		return m, err
 	}
-	err = cmp.Or(s.Ledger.Query(ctx, name, "settlement", s.arguments(scenarios.Args{"month": s.Month}), &m),
-		s.Ledger.Query(ctx, name, "in_force", s.arguments(scenarios.Args{"time": start.Unix()}), &m.tariff))
+	if err := s.Ledger.Query(ctx, name, "settlement", s.arguments(scenarios.Args{"month": s.Month}), &m); err != nil {
+		return m, err
+	}
+	err = s.Ledger.Query(ctx, name, "in_force", s.arguments(scenarios.Args{"time": start.Unix()}), &m.tariff)
 	return m, err
 }
 
@@ -183,10 +186,10 @@ func (s Side) open(ctx context.Context, kind, sender string, commitment *sealedv
 		return nil, nil
 	}
 	content, err := s.unseal(ctx, kind, sender, *commitment)
-	if err == nil {
-		f, err = s.extract(kind, content)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("the %s of %s for %s: %w", kind, sender, s.Month, err)
+	}
+	if f, err = s.extract(kind, content); err != nil {
 		return nil, fmt.Errorf("the %s of %s for %s: %w", kind, sender, s.Month, err)
 	}
 	return f, nil
@@ -213,11 +216,14 @@ func (s Side) compute(ctx context.Context, proposer string, o *offer) (r Result,
 		return r, in, err
 	}
 	r, err = in.rate(in.tariff, visited(in.ours, in.theirs), s.Party, s.Partner)
+	if err != nil {
+		return r, in, err
+	}
 	o.Creditor = s.Party
 	if r.Net < 0 {
 		o.Creditor = s.Partner
 	}
-	return r, in, err
+	return r, in, nil
 }
 
 // Settle rates the month, seals the result to the partner, and offers it. If alone is set, the side's own outbound
@@ -271,11 +277,14 @@ var ErrDisagree = errors.New("the settlement is not accepted; dispute it within 
 // also charge at most 1% more than this side's own report shows. The result is from the partner's point of view.
 func (s Side) Accept(ctx context.Context) (Result, error) {
 	m, err := s.month(ctx)
-	if err != nil || m.Offer == nil {
-		return Result{}, cmp.Or(err, invalid("%s is not settled", s.Month))
+	if err != nil {
+		return Result{}, err
 	}
-	partner := s
+	if m.Offer == nil {
+		return Result{}, invalid("%s is not settled", s.Month)
+	}
 	o := *m.Offer
+	partner := s
 	partner.Party, partner.Partner = s.Partner, s.Party
 	r, in, err := partner.compute(ctx, m.tariff.Party, &o)
 	if err != nil {

@@ -43,7 +43,8 @@ func agree(s *scenarios.Stage, month, tariff string) (one, two Side) {
 			Signatories: []crypto.Signer{tokens[0], tokens[1]}}
 	}
 	s.Deploy(name, source, nil)
-	one, two = side("op-one", "op-two"), side("op-two", "op-one")
+	one = side("op-one", "op-two")
+	two = side("op-two", "op-one")
 	ref, _, err := one.Send(s.Ctx, "propose", "tariff", []byte(tariff),
 		scenarios.Args{"kind": "tariff", "arbiter": "regulator"})
 	s.Check(err)
@@ -105,15 +106,24 @@ func story(s *scenarios.Stage) {
 // occurs reports whether any file below dir contains text.
 func occurs(s *scenarios.Stage, dir string, text []byte) (found bool) {
 	s.Check(filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.Type().IsRegular() {
-			var data []byte
-			data, err = os.ReadFile(path)
-			found = found || bytes.Contains(data, text)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // The running node has removed the directory.
 		}
-		if errors.Is(err, fs.ErrNotExist) { // the running node has replaced the file
+		if err != nil {
+			return err
+		}
+		if !entry.Type().IsRegular() {
 			return nil
 		}
-		return err
+		data, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // The running node has replaced the file.
+		}
+		if err != nil {
+			return err
+		}
+		found = found || bytes.Contains(data, text)
+		return nil
 	}))
 	return found
 }

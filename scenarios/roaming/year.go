@@ -61,7 +61,8 @@ func subtract(after, before []item) []item {
 	for _, old := range before {
 		i := slices.IndexFunc(after, func(it item) bool { return it.place == old.place })
 		if i < 0 { // a shortfall that the new usage has made up
-			after, i = append(after, item{Line: old.Line}), len(after)
+			i = len(after)
+			after = append(after, item{Line: old.Line})
 			after[i].Cents = 0
 		}
 		after[i].Cents -= old.Cents
@@ -125,13 +126,16 @@ func (s Side) period(ctx context.Context, y *year) (period, error) {
 		if u.Party != s.Party {
 			settler.Party, settler.Partner = s.Partner, s.Party
 		}
-		var theirs *File
 		ours, err := settler.open(ctx, "report", u.Sender, &u.Ours)
-		if err == nil && len(u.Theirs) == len(u.Ours) {
-			theirs, err = settler.open(ctx, "report", settler.Partner, (*sealedvalue.Digest)(u.Theirs))
-		}
 		if err != nil {
 			return p, err
+		}
+		var theirs *File
+		if len(u.Theirs) == len(u.Ours) {
+			theirs, err = settler.open(ctx, "report", settler.Partner, (*sealedvalue.Digest)(u.Theirs))
+			if err != nil {
+				return p, err
+			}
 		}
 		usage := visited(ours, theirs)
 		if u.Party != s.Party {

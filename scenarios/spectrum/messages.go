@@ -114,7 +114,8 @@ func parseRequest(kind string, data []byte) (r request, _ status) {
 	case "grant":
 		present["maxEirp"] = r.Operation.MaxEIRP != nil
 	case "heartbeat":
-		present["grantId"], present["operationState"] = r.GrantID != "", r.State != ""
+		present["grantId"] = r.GrantID != ""
+		present["operationState"] = r.State != ""
 	case "relinquishment":
 		present["grantId"] = r.GrantID != ""
 	}

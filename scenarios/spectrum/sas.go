@@ -170,8 +170,11 @@ func (s *sas) register(ctx context.Context, certificate []byte, req request, out
 	r.maxEIRP = *cmp.Or(req.Installation.Capability, new(categoryEIRP[req.Category])) - 10 // from 10 MHz to 1 MHz
 	// only the device's status matters here
 	p, err := s.mayTransmit(ctx, r, &grant{})
-	if err != nil || p.Verdict == "bad-device" {
-		return badDevice(p.Cause), err
+	if err != nil {
+		return status{}, err
+	}
+	if p.Verdict == "bad-device" {
+		return badDevice(p.Cause), nil
 	}
 	out.CBSDID = cbsdID(certificate)
 	s.mu.Lock()
@@ -235,13 +238,18 @@ func (s *sas) inquire(ctx context.Context, r *radio, req request, out *response)
 	from, to := hull(req.Inquired...)
 	err := s.Ledger.Query(ctx, Contract, "channels", scenarios.Args{
 		"certificate": r.certificate, "latitude": r.latitude, "longitude": r.longitude, "mhz": []any{from, to}}, &found)
-	if err != nil || !found.Good {
-		return badDevice(found.Cause), err
+	if err != nil {
+		return status{}, err
+	}
+	if !found.Good {
+		return badDevice(found.Cause), nil
 	}
 	out.Channels = []channel{}
 	for _, inquired := range req.Inquired {
 		for _, c := range found.Channels {
-			if low, high := max(*inquired.Low, c.MHz[0]*1e6), min(*inquired.High, c.MHz[1]*1e6); low < high {
+			low := max(*inquired.Low, c.MHz[0]*1e6)
+			high := min(*inquired.High, c.MHz[1]*1e6)
+			if low < high {
 				out.Channels = append(out.Channels,
 					channel{frequencyRange{&low, &high}, "PAL", "FCC_PART_96", min(c.MaxEIRP, r.maxEIRP)})
 			}
@@ -253,9 +261,12 @@ func (s *sas) inquire(ctx context.Context, r *radio, req request, out *response)
 func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (status, error) {
 	g := &grant{low: *req.Operation.Range.Low, high: *req.Operation.Range.High, eirp: *req.Operation.MaxEIRP}
 	p, err := s.mayTransmit(ctx, r, g)
+	if err != nil {
+		return status{}, err
+	}
 	switch {
-	case err != nil || p.Verdict == "bad-device":
-		return badDevice(p.Cause), err
+	case p.Verdict == "bad-device":
+		return badDevice(p.Cause), nil
 	case g.eirp > r.maxEIRP:
 		return invalid("maxEirp", fmt.Sprintf("the radio may use at most %g dBm/MHz, not %g", r.maxEIRP, g.eirp)), nil
 	case p.Verdict == "eirp-too-high":
