@@ -32,8 +32,14 @@ func (s *Service) Authenticate(
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return nil, err
 		}
-		if c, err := s.authenticateImported(ctx, cert); c != nil || err != nil {
-			return c, err
+		found, err := s.imported.Find(ctx, cert.SerialNumber)
+		if err != nil {
+			return nil, unavailable(err)
+		}
+		for _, r := range found {
+			if r.Certificate.Equal(cert) {
+				return s.authenticateImported(cert, r)
+			}
 		}
 	}
 	return s.authenticateVendors(ctx, cert, sent)
@@ -50,8 +56,10 @@ func (s *Service) authenticatePublished(ctx context.Context, cert *x509.Certific
 	if published == nil {
 		return nil, reason.New(reason.ClientNotPublished, "the key is published, but this certificate is not")
 	}
-	if err := cmp.Or(checkStatus("the certificate", published.Status), checkValidity(cert, s.cfg.Now())); err != nil &&
-		!s.independent(d) {
+	if err := checkStatus("the certificate", published.Status); err != nil && !s.independent(d) {
+		return nil, err
+	}
+	if err := checkValidity(cert, s.cfg.Now()); err != nil && !s.independent(d) {
 		return nil, err
 	}
 	return s.deviceClient(ctx, id, d)
@@ -78,10 +86,10 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 	}
 	e.cert = cert
 	status, err := s.local.status(ctx, e)
-	if err == nil {
-		err = checkStatus("the certificate", status)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := checkStatus("the certificate", status); err != nil {
 		return nil, err
 	}
 	if e.revokeFor != 0 || e.revoked { // The ledger may have lost the revocation; see repairJournal.

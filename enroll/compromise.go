@@ -109,8 +109,11 @@ func (s *Service) sweepAgain(ctx context.Context) error {
 	reports, err := store.Collect(ctx, s.cfg.DB, (*report).columns,
 		`SELECT key_id, device FROM enroll_compromised_keys WHERE sweep_at > 0 AND sweep_at <= $1 LIMIT 256`,
 		now.UnixMilli())
-	if err != nil || len(reports) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(reports) == 0 {
+		return nil
 	}
 	return s.journal.write(ctx, func(t *store.Tx) {
 		for _, r := range reports {
@@ -163,10 +166,13 @@ func (j journal) checkNotCompromised(ctx context.Context, key, device ledger.Has
 	found, err := store.Found(j.db.QueryRowContext(ctx,
 		`SELECT 1 FROM enroll_compromised_keys WHERE key_id = $1 AND device = $2`,
 		hashText(key), hashText(device)), new(int))
+	if err != nil {
+		return unavailable(err)
+	}
 	if found {
 		return compromisedKey()
 	}
-	return unavailable(err)
+	return nil
 }
 
 func compromisedKey() error {

@@ -193,10 +193,13 @@ func (c *Credentials) withNewSecret(
 		return nil, err
 	}
 	credential, err := c.unrevoked(ctx, id)
-	if err == nil && credential.HasSecret() {
+	if err != nil {
+		return nil, err
+	}
+	if credential.HasSecret() {
 		credential.Secret = secret
 	}
-	return credential, err
+	return credential, nil
 }
 
 // Update replaces all settings of a credential that is not revoked.
@@ -281,15 +284,17 @@ func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) 
 // check refuses settings under which the CA would issue nothing, and puts them into canonical form.
 func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err error) {
 	if s.Open {
-		s.Directory, s.Uses = cmp.Or(s.Directory, DefaultOpenDirectory), cmp.Or(s.Uses, Unlimited)
+		s.Directory = cmp.Or(s.Directory, DefaultOpenDirectory)
+		s.Uses = cmp.Or(s.Uses, Unlimited)
 	}
 	if s.Expires.IsZero() && s.Open {
 		s.Expires = Never()
 	} else if s.Expires.IsZero() {
 		s.Expires = c.cfg.Now().Add(DefaultCredentialLifetime)
 	}
-	s.Uses, s.Expires, s.NFInstanceID = cmp.Or(s.Uses, 1), s.Expires.UTC().Truncate(time.Second),
-		strings.ToLower(s.NFInstanceID)
+	s.Uses = cmp.Or(s.Uses, 1)
+	s.Expires = s.Expires.UTC().Truncate(time.Second)
+	s.NFInstanceID = strings.ToLower(s.NFInstanceID)
 	s.NFTypes = slices.Compact(slices.Sorted(slices.Values(s.NFTypes)))
 	switch {
 	case s.Uses < Unlimited:
@@ -328,9 +333,10 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 	rest := Names{NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}
 	asked := false
 	for _, r := range s.Policy {
-		if network, isIP := r.network(); r.Action == Deny {
+		if r.Action == Deny {
 			continue
-		} else if isIP {
+		}
+		if network, isIP := r.network(); isIP {
 			rest.IP = append(rest.IP[:0], network.Addr())
 			continue
 		}
@@ -355,10 +361,10 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 		if refusal, ok := errors.AsType[*reason.Error](err); ok && refusal.Code == reason.NameNotAllowed {
 			return reason.InField(r.field(), reason.New(refusal.Code, "%s%s", r.prefix(), refusal.Detail))
 		}
-		asked = true
 		if err != nil {
 			return err
 		}
+		asked = true
 	}
 	if asked {
 		return nil
@@ -396,10 +402,13 @@ func (c *Credentials) Get(ctx context.Context, id string) (*Credential, error) {
 // unrevoked is like Get, but refuses a revoked credential.
 func (c *Credentials) unrevoked(ctx context.Context, id string) (*Credential, error) {
 	credential, err := c.Get(ctx, id)
-	if err == nil && credential.Status == CredentialRevoked {
+	if err != nil {
+		return nil, err
+	}
+	if credential.Status == CredentialRevoked {
 		return nil, reason.New(reason.CredentialRefused, "credential %s is revoked", id)
 	}
-	return credential, err
+	return credential, nil
 }
 
 func (c *Credentials) query(ctx context.Context, where *store.Where, order string, limit int) ([]*Credential, error) {
@@ -417,14 +426,18 @@ func (c *Credentials) query(ctx context.Context, where *store.Where, order strin
 	}
 	found, err := store.Collect(ctx, from, columns, fmt.Sprintf(`SELECT id, secret, settings, used, created, revoked
 		FROM enroll_credentials WHERE %s ORDER BY %s LIMIT %d`, where, order, limit), where.Args...)
+	if err != nil {
+		return nil, unavailable(err)
+	}
 	for _, cr := range found {
-		cr.Created, cr.Revoked = cr.Created.UTC(), cr.Revoked.UTC()
+		cr.Created = cr.Created.UTC()
+		cr.Revoked = cr.Revoked.UTC()
 		if cr.Revoked.UnixMilli() == 0 {
 			cr.Revoked = time.Time{}
 		}
 		cr.Status = cr.status(c.cfg.Now())
 	}
-	return found, unavailable(err)
+	return found, nil
 }
 
 func (c *Credential) status(now time.Time) string {

@@ -41,8 +41,11 @@ func (s *Service) follow(ctx context.Context) {
 func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error {
 	var from uint64
 	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COALESCE(MAX(size), 0) FROM enroll_position`).Scan(&from)
-	if err != nil || state.LastChange < from {
+	if err != nil {
 		return err
+	}
+	if state.LastChange < from {
+		return nil
 	}
 	var revoked []*mirror.Certificate
 	for c, err := range state.Changes(from) {
@@ -117,12 +120,18 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 			`SELECT COALESCE(MAX(recheck), 0) FROM enroll_requests WHERE recheck > 0 AND recheck < $1`,
 			int64(state.Size)).Scan(&mark)
 	})
-	if err != nil || mark == 0 {
+	if err != nil {
 		return 0, err
 	}
+	if mark == 0 {
+		return 0, nil
+	}
 	entries, err := s.journal.list(ctx, `recheck > 0 AND recheck <= $1 AND state = 'published'`, int64(mark))
-	if err != nil || len(entries) == 0 {
+	if err != nil {
 		return 0, err
+	}
+	if len(entries) == 0 {
+		return 0, nil
 	}
 	statuses, devices, err := s.currentState(ctx, entries, mark)
 	if err != nil {

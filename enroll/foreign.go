@@ -98,8 +98,11 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 // vendor has revoked on the ledger. The ledger then revokes their operator certificates.
 func (s *Service) checkForeign(ctx context.Context) (int, error) {
 	due, err := s.foreign.Due(ctx)
-	if err != nil || len(due) == 0 {
+	if err != nil {
 		return 0, err
+	}
+	if len(due) == 0 {
+		return 0, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*submitTimeout)
 	defer cancel()
@@ -169,12 +172,15 @@ func (s *Service) revokeForeign(ctx context.Context, devices []foreign.Enrolled)
 		}
 	}
 	changes, err := s.cfg.Publisher.Revoke(ctx, items)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range changes {
 		if c.Err != nil || !isRevoked(c.Code) {
 			return nil, fmt.Errorf("revoking a foreign device: %s (%v)", c.Code, c.Err)
 		}
 	}
-	return ended, err
+	return ended, nil
 }
 
 func hashOf(text string) ledger.Hash {

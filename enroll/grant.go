@@ -1,7 +1,6 @@
 package enroll
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -148,7 +147,10 @@ func (c *Credentials) Grant(ctx context.Context, id string, asked Names, h Holde
 
 func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names, h Holder) (*Grant, error) {
 	g := &Grant{Client: cr.client(), Template: cr.Template, Challenges: cr.Challenges, Networks: cr.challengeNetworks()}
-	if err := cmp.Or(cr.checkEnabled(), asked.checkForm()); err != nil {
+	if err := cr.checkEnabled(); err != nil {
+		return nil, err
+	}
+	if err := asked.checkForm(); err != nil {
 		return nil, err
 	}
 	for _, name := range asked.all() {
@@ -200,8 +202,12 @@ func (c *Credentials) checkReserved(ctx context.Context, cr *Credential, name st
 		}
 	}
 	if wildcard {
-		if kept, err := c.hadBeforeMove(ctx, h, name); kept || err != nil {
+		kept, err := c.hadBeforeMove(ctx, h, name)
+		if err != nil {
 			return err
+		}
+		if kept {
+			return nil
 		}
 	}
 	return c.checkUnclaimed(ctx, name, cr.ID, listed)
@@ -254,10 +260,13 @@ func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string, list
 	}
 	claimed, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT name FROM enroll_credential_names
 		JOIN enroll_credentials ON id = credential WHERE `+where.String()+` LIMIT 1`, where.Args...), &name)
+	if err != nil {
+		return unavailable(err)
+	}
 	if claimed {
 		return reason.New(reason.NameNotAllowed, "another credential lists %s", name)
 	}
-	return unavailable(err)
+	return nil
 }
 
 // checkForm bounds the work for a request, and keeps a DNS name from passing as an IP address.

@@ -36,9 +36,11 @@ func Hook(operator ledger.OrgID) mirror.Hook {
 			return fmt.Errorf("reading the certificate of log entry %d: %w", e.Index, err)
 		}
 		for _, name := range slices.Concat(cert.DNSNames, cert.OtherHosts()) {
-			err = errors.Join(err, tx.SetUntil(fmt.Append(identityKey(name), e.Index), []byte(name), cert.NotAfter))
+			if err := tx.SetUntil(fmt.Append(identityKey(name), e.Index), []byte(name), cert.NotAfter); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	}}
 }
 
@@ -59,10 +61,10 @@ func checkNoIdentity(m *mirror.Mirror, name string) error {
 	}
 	return refusedOrUnavailable(m.Read(func(state *mirror.State) error {
 		for r, err := range state.Scan(identitiesHook, identityKey(name)) {
-			if err == nil {
-				err = reason.New(reason.DeviceNameTaken, "a published device has the name %s, so the service cannot issue %s; choose another name", r.Value, name)
+			if err != nil {
+				return err
 			}
-			return err
+			return reason.New(reason.DeviceNameTaken, "a published device has the name %s, so the service cannot issue %s; choose another name", r.Value, name)
 		}
 		return nil
 	}))

@@ -96,25 +96,20 @@ func (s *Service) bySerial(ctx context.Context, serial *big.Int) (*entry, error)
 		"%d issuers have a certificate %x, and the request does not say which it means", len(found), serial)
 }
 
-// authenticateImported authenticates the holder of an imported certificate. It returns nil and no error if no import
-// has the certificate byte for byte. A certificate that may not renew still authenticates, so it can revoke itself.
-func (s *Service) authenticateImported(ctx context.Context, cert *x509.Certificate) (*Client, error) {
-	found, err := s.imported.Find(ctx, cert.SerialNumber)
-	i := slices.IndexFunc(found, func(r *imported.Record) bool { return r.Certificate.Equal(cert) })
-	if i < 0 {
-		return nil, unavailable(err)
-	}
+// authenticateImported authenticates the holder of a certificate that the import r has byte for byte. A certificate
+// that may not renew still authenticates, so it can revoke itself.
+func (s *Service) authenticateImported(cert *x509.Certificate, r *imported.Record) (*Client, error) {
 	if err := checkValidity(cert, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	status, err := s.local.withAdvance(cert, found[i].Revocation)
+	status, err := s.local.withAdvance(cert, r.Revocation)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkStatus("the certificate", status); err != nil {
 		return nil, err
 	}
-	e := s.importedEntry(found[i])
+	e := s.importedEntry(r)
 	return &Client{KeyID: e.key, Certificate: cert, own: e}, nil
 }
 
@@ -163,9 +158,10 @@ func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Cli
 func (s *Service) checkImportedRenewal(ctx context.Context, r *imported.Record) error {
 	o := &order{entry: new(entry)}
 	err := s.authorizeImportedRenewal(ctx, o, &Client{Certificate: r.Certificate, own: s.importedEntry(r)})
-	if err == nil {
-		_, _, err = s.checkRequest(ctx, o.request)
+	if err != nil {
+		return err
 	}
+	_, _, err = s.checkRequest(ctx, o.request)
 	return err
 }
 
@@ -205,19 +201,25 @@ func (e *entry) checkImports(t *store.Tx) error {
 		return nil
 	}
 	shared, err := t.Row(`SELECT 1 FROM imported_certificates WHERE key_id = $1`, []any{hashText(e.key)}, new(int))
+	if err != nil {
+		return unavailable(err)
+	}
 	if shared {
 		return reason.New(reason.KeyNotAccepted, "the key has an imported certificate; generate a new key")
 	}
-	return unavailable(err)
+	return nil
 }
 
 // checkSerialUnused fails if an import has the serial number that a CA has just drawn.
 func checkSerialUnused(ctx context.Context, imports *imported.Store, issuer, cert *x509.Certificate) error {
 	known, _, err := imports.Status(ctx, imported.IssuerKey(issuer), cert.SerialNumber)
+	if err != nil {
+		return err
+	}
 	if known {
 		return fmt.Errorf("an import has the serial number %x", cert.SerialNumber)
 	}
-	return err
+	return nil
 }
 
 // revokeImported revokes an imported certificate for its revokeFor reason. That is final once the database has it.
@@ -229,10 +231,13 @@ func (s *Service) revokeImported(ctx context.Context, e *entry) error {
 		}
 		s.journal.recordRevocation(t, e, code)
 	})
-	if err == nil && code != reason.Accepted {
+	if err != nil {
+		return err
+	}
+	if code != reason.Accepted {
 		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", e.cert.SerialNumber)
 	}
-	return err
+	return nil
 }
 
 // amongImported is the part of Search for imported certificates. They have neither a device nor a template.

@@ -69,6 +69,9 @@ func (s *Service) VendorRevocations(
 		return nil, unavailable(err)
 	}
 	devices, err := s.cfg.Ledger.Devices(ctx, ids)
+	if err != nil {
+		return nil, unavailable(err)
+	}
 	out := make([]VendorRevocation, len(devices))
 	for i, d := range devices {
 		if d == nil {
@@ -76,7 +79,7 @@ func (s *Service) VendorRevocations(
 		}
 		out[i] = VendorRevocation{hashText(d.ID), d.Vendor, d.Serial, d.Status.String(), d}
 	}
-	return out, unavailable(err)
+	return out, nil
 }
 
 // Adopt ends the activations of the revoked devices in a result of [Service.VendorRevocations], which revokes their
@@ -96,6 +99,9 @@ func (s *Service) Adopt(ctx context.Context, list []VendorRevocation) error {
 		}
 	}
 	changes, err := s.cfg.Publisher.Revoke(ctx, items)
+	if err != nil {
+		return unavailable(err)
+	}
 	for i, c := range changes {
 		if c.Err != nil {
 			return unavailable(c.Err)
@@ -105,5 +111,5 @@ func (s *Service) Adopt(ctx context.Context, list []VendorRevocation) error {
 			*results[i] = "adopted"
 		}
 	}
-	return unavailable(err)
+	return nil
 }

@@ -320,8 +320,11 @@ func (s *Service) Certificate(ctx context.Context, serial *big.Int) (*Issued, er
 // Confirm implements [Issuer]. It refuses a confirmation that comes after the service has decided to revoke.
 func (s *Service) Confirm(ctx context.Context, id string) error {
 	confirmed, err := s.confirmations.Do(ctx, id)
-	if err != nil || confirmed {
+	if err != nil {
 		return unavailable(err)
+	}
+	if confirmed {
+		return nil
 	}
 	if _, err := s.Result(ctx, id); err != nil {
 		return err

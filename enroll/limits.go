@@ -155,8 +155,11 @@ func checkRate(t *store.Tx, where, value string, limit int, format string, now t
 		[]any{now.Add(-limitWindow).UnixMilli(), now.Add(-refusalWindow).UnixMilli(), value,
 			now.Add(limitWindow).UnixMilli()},
 		&count, store.Millis(&oldest))
-	if err != nil || count < limit {
+	if err != nil {
 		return unavailable(err)
+	}
+	if count < limit {
+		return nil
 	}
 	end := oldest.Add(limitWindow)
 	return limitError{reason.New(reason.IssuanceLimitReached, format+" in 24 hours; retry after %s", count,
@@ -173,8 +176,11 @@ func (e *entry) makeRoom(t *store.Tx, now time.Time) error {
 	_, err := t.Row(`SELECT COUNT(*) FROM enroll_requests WHERE (id = $1 OR family = $1 AND family <> '')
 		AND refusal = 0
 		AND revoked = 0 AND (not_after = 0 OR not_after > $2)`, []any{e.family, now.UnixMilli()}, &live)
-	if err != nil || live < familySize {
+	if err != nil {
 		return unavailable(err)
+	}
+	if live < familySize {
+		return nil
 	}
 	if live < familySize+familySlack && t.Change(predecessors+`UPDATE enroll_requests SET revoke_for = $3 WHERE id = (
 		SELECT r.id FROM predecessors JOIN enroll_requests r USING (id) WHERE r.revoked = 0 AND r.revoke_for = 0

@@ -86,8 +86,11 @@ func (l lostCertificates) revoke(ctx context.Context) (int, error) {
 	groups, err := store.Collect(ctx, cfg.DB, func(name *string) []any { return []any{name} },
 		`SELECT name FROM enroll_suspects WHERE created <= $1 OR created > $2 LIMIT $3`,
 		asOf.UnixMilli(), cfg.Now().Add(time.Minute).UnixMilli(), store.MaxBatch)
-	if err != nil || len(groups) == 0 {
+	if err != nil {
 		return 0, err
+	}
+	if len(groups) == 0 {
+		return 0, nil
 	}
 	for _, group := range groups {
 		if err := l.revokeGroup(ctx, group); err != nil {
@@ -122,8 +125,11 @@ func (l lostCertificates) revokeGroup(ctx context.Context, group string) error {
 		}
 		return nil
 	})
-	if err != nil || len(items) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(items) == 0 {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()

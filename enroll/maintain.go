@@ -20,17 +20,26 @@ const (
 func (s *Service) maintain(ctx context.Context) {
 	daemon.Every(ctx, s.cfg.Logger, "finish the work in the journal",
 		maintenancePause, func(ctx context.Context) error {
-			return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests),
+			// The jobs are independent. In particular, no failure of another job may hold up the revocations.
+			return errors.Join(
+				s.expireConfirmations(ctx),
+				drain(ctx, s.finishRequests),
 				drain(ctx, s.recheckCertificates),
-				s.sweepAgain(ctx), drain(ctx, s.submitRevocations))
+				s.sweepAgain(ctx),
+				drain(ctx, s.submitRevocations),
+			)
 		})
 }
 
 // drain calls step until it processes less than a full batch.
 func drain(ctx context.Context, step func(context.Context) (int, error)) error {
 	for {
-		if n, err := step(ctx); err != nil || n < store.MaxBatch {
+		n, err := step(ctx)
+		if err != nil {
 			return err
+		}
+		if n < store.MaxBatch {
+			return nil
 		}
 		daemon.Progress(ctx)
 	}
@@ -73,8 +82,11 @@ func (s *Service) expireConfirmations(ctx context.Context) error {
 func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 	now := s.cfg.Now()
 	entries, err := s.journal.list(ctx, `revoke_for > 0 AND state = 'published' AND retry_at <= $1`, now.UnixMilli())
-	if err != nil || len(entries) == 0 {
+	if err != nil {
 		return 0, err
+	}
+	if len(entries) == 0 {
+		return 0, nil
 	}
 	codes, err := s.revoke(ctx, entries)
 	if err != nil {
@@ -105,14 +117,26 @@ func (s *Service) Purge(ctx context.Context) error {
 			`DELETE FROM enroll_requests WHERE id IN (SELECT id FROM enroll_requests r WHERE `+where+` LIMIT 200)`,
 			before)
 	}
+
+	// The kinds of record are independent, so a failure with one must not keep the others beyond their retention.
+	refusedErr := drain(`refusal > 0 AND created < $1`)
+	importedErr := s.imported.Purge(ctx, time.UnixMilli(before))
+	// A request stays for as long as the one that it renewed, because it links a stolen key to the later renewals.
+	expiredErr := drain(`not_after > 0 AND not_after < $1 AND state = 'published'
+		AND NOT EXISTS (SELECT 1 FROM enroll_requests renewed WHERE renewed.id = r.parent)`)
+	credentialsErr := purgeCredentials(ctx, s.purges, before)
+	return errors.Join(refusedErr, importedErr, expiredErr, credentialsErr)
+}
+
+// purgeCredentials deletes the credentials that were revoked before a time in Unix milliseconds and have no request.
+// Their ACME accounts go first, because only the credential leads to them.
+func purgeCredentials(ctx context.Context, w *store.Writer, before int64) error {
 	const unused = `SELECT id FROM enroll_credentials c WHERE revoked > 0 AND revoked < $1
 		AND NOT EXISTS (SELECT 1 FROM enroll_requests r WHERE r.credential <> '' AND r.credential = c.id)`
-	// A request stays for as long as the one that it renewed, because it links a stolen key to the later renewals.
-	return errors.Join(drain(`refusal > 0 AND created < $1`), s.imported.Purge(ctx, time.UnixMilli(before)),
-		drain(`not_after > 0 AND not_after < $1 AND state = 'published'
-		AND NOT EXISTS (SELECT 1 FROM enroll_requests renewed WHERE renewed.id = r.parent)`),
-		s.purges.Drain(
-			ctx, `DELETE FROM acme_accounts WHERE id IN (SELECT id FROM acme_accounts WHERE credential_id IN (`+unused+
-				`) LIMIT 200)`, before),
-		s.purges.Drain(ctx, `DELETE FROM enroll_credentials WHERE id IN (`+unused+` LIMIT 200)`, before))
+	err := w.Drain(ctx, `DELETE FROM acme_accounts
+		WHERE id IN (SELECT id FROM acme_accounts WHERE credential_id IN (`+unused+`) LIMIT 200)`, before)
+	if err != nil {
+		return err
+	}
+	return w.Drain(ctx, `DELETE FROM enroll_credentials WHERE id IN (`+unused+` LIMIT 200)`, before)
 }

@@ -46,9 +46,13 @@ func (s *Service) checkHost(ctx context.Context, name string, listed bool) error
 	asked := time.Now()
 	allows := func(z zones) bool { return z.check(name, listed) == nil }
 	lists, err := s.zones(ctx, time.Time{})
-	if err == nil && !slices.ContainsFunc(lists, allows) {
-		lists, err = s.zones(ctx, asked)
+	if err != nil {
+		return unavailable(err)
 	}
+	if slices.ContainsFunc(lists, allows) {
+		return nil
+	}
+	lists, err = s.zones(ctx, asked)
 	if err != nil {
 		return unavailable(err)
 	}

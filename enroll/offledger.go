@@ -165,10 +165,15 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 		}
 	}
 	changes, err := l.s.cfg.Publisher.Revoke(ctx, items)
-	for i, c := range changes {
-		codes[at[i]], err = c.Code, errors.Join(err, c.Err)
+	if err != nil {
+		return nil, err
 	}
-	return codes, err
+	var failures []error
+	for i, c := range changes {
+		codes[at[i]] = c.Code
+		failures = append(failures, c.Err)
+	}
+	return codes, errors.Join(failures...)
 }
 
 // followDevices does for the certificates that the ledger lacks what the ledger does for the others: it ends them when

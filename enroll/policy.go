@@ -53,7 +53,9 @@ func ParsePolicy(file string, text []byte) (Policy, error) {
 	var p Policy
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\uFEFF"), "\n") {
 		line, _, _ = strings.Cut(line, "#")
-		switch words, source := strings.Fields(line), fmt.Sprintf("%s:%d", file, i+1); len(words) {
+		words := strings.Fields(line)
+		source := fmt.Sprintf("%s:%d", file, i+1)
+		switch len(words) {
 		case 0:
 		case 2:
 			p = append(p, Rule{Action(words[0]), words[1], source})

@@ -68,11 +68,12 @@ func (r *Request) ReadNames(subject pkix.Name, extensions []pkix.Extension) erro
 		return nil
 	}
 	names, err := namesInExtensions(extensions)
-	if err == nil {
-		r.Names = names
-		r.CommonName = subject.CommonName
+	if err != nil {
+		return err
 	}
-	return err
+	r.Names = names
+	r.CommonName = subject.CommonName
+	return nil
 }
 
 // oidAltNames identifies the extension subjectAltName.

@@ -36,8 +36,11 @@ func (j journal) eachPage(
 ) error {
 	for after := ""; ; {
 		entries, err := j.list(ctx, `id > $1 AND `+where+` ORDER BY id`, after, value)
-		if len(entries) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(entries) == 0 {
+			return nil
 		}
 		after = entries[len(entries)-1].id
 		if err := m.Read(func(state *mirror.State) error { return f(state, entries) }); err != nil {
@@ -114,8 +117,11 @@ func RevokedInJournal(ctx context.Context, db *store.DB, now time.Time) (map[led
 			revoked + revoke_for > 0 AND COALESCE(log_index, 1) > 0,
 			CASE WHEN revoked + revoke_for > 0 THEN COALESCE(`+recordedReason()+`, 0) ELSE 0 END
 			FROM enroll_requests WHERE id > $1 ORDER BY id LIMIT 5000`, after)
-		if err != nil || len(rows) == 0 {
-			return found, store.Wrap("reading the revocations", err)
+		if err != nil {
+			return nil, store.Wrap("reading the revocations", err)
+		}
+		if len(rows) == 0 {
+			return found, nil
 		}
 		for _, r := range rows {
 			after = r.id

@@ -78,10 +78,15 @@ func OutstandingCertificates(ctx context.Context, db *store.DB, now time.Time) (
 		func(r *row) []any { return []any{&r.der, &r.Credential, &r.Account, &r.Family} },
 		`SELECT certificate, credential, account, family FROM enroll_requests
 		WHERE state = 'published' AND not_after > $1`, now.UnixMilli())
-	all := make([]Outstanding, len(rows))
-	for i := 0; i < len(rows) && err == nil; i++ {
-		all[i] = rows[i].Outstanding
-		all[i].Certificate, err = x509.ParseCertificate(rows[i].der)
+	if err != nil {
+		return nil, store.Wrap("reading the issued certificates", err)
 	}
-	return all, store.Wrap("reading the issued certificates", err)
+	all := make([]Outstanding, len(rows))
+	for i, r := range rows {
+		all[i] = r.Outstanding
+		if all[i].Certificate, err = x509.ParseCertificate(r.der); err != nil {
+			return nil, store.Wrap("reading the issued certificates", err)
+		}
+	}
+	return all, nil
 }

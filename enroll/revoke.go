@@ -30,12 +30,15 @@ const scheduledUnspecified = 7
 // cessationOfOperation and privilegeWithdrawn.
 func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlReason int) error {
 	e, err := s.bySerial(ctx, serial)
-	if err == nil && c != nil {
-		err = s.checkMayRevoke(ctx, c, e, crlReason)
+	if err != nil {
+		return err
+	}
+	if c != nil {
+		if err := s.checkMayRevoke(ctx, c, e, crlReason); err != nil {
+			return err
+		}
 	}
 	switch {
-	case err != nil:
-		return err
 	case !slices.Contains([]int{0, 1, 3, 4, 5, 9}, crlReason):
 		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9",
 			crlReason)
@@ -78,11 +81,14 @@ func (e *entry) revokeLater(ctx context.Context, s *Service, c *Client, cause er
 			recordCompromise(t, `id = $1`, e.id, s.cfg.Now())
 		}
 	})
-	if err == nil && c == nil && errors.Is(cause, errNoAdmins) {
+	if err != nil {
+		return err
+	}
+	if c == nil && errors.Is(cause, errNoAdmins) {
 		return reason.New(reason.Uniting, "CRLs and OCSP now have the certificate as revoked, but only quorate unite can revoke it on the new ledger; stop the daemon, and run quorate unite again")
 	}
-	return cmp.Or[error](err, reason.New(reason.LedgerUnavailable,
-		"the certificate is not revoked yet; the service repeats the revocation until it is final"))
+	return reason.New(reason.LedgerUnavailable,
+		"the certificate is not revoked yet; the service repeats the revocation until it is final")
 }
 
 // checkMayRevoke refuses a client that may not revoke a certificate. A certificate's key may be stolen, so it has no
@@ -106,8 +112,12 @@ func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry, crlRe
 			`SELECT 1 FROM enroll_requests WHERE key_id = $1 AND party <> $2 AND refusal = 0
 			UNION ALL SELECT 1 FROM imported_certificates WHERE key_id = $1 AND account <> $3 LIMIT 1`,
 			hashText(e.key), e.party, e.account)
-		if shared, err := store.Found(row, new(int)); !shared || crlReason != reasonKeyCompromise {
+		shared, err := store.Found(row, new(int))
+		if err != nil {
 			return unavailable(err)
+		}
+		if !shared || crlReason != reasonKeyCompromise {
+			return nil
 		}
 		return reason.New(reason.RevocationReasonRefused,
 			"another client has a certificate for this key; sign the request with the key")
@@ -116,8 +126,12 @@ func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry, crlRe
 			"to report another key as compromised, sign with that key or with the device's identity")
 	case c.own != nil:
 		row := s.cfg.DB.QueryRowContext(ctx, predecessors+`SELECT 1 FROM predecessors WHERE id = $2`, c.own.id, e.id)
-		if found, err := store.Found(row, new(int)); found || err != nil {
+		found, err := store.Found(row, new(int))
+		if err != nil {
 			return unavailable(err)
+		}
+		if found {
+			return nil
 		}
 	}
 	return reason.New(reason.NotOwnCertificate,

@@ -120,7 +120,8 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 		}
 		if e.offLedger() && e.revoked && q.Serial != "" {
 			if revocation, _ := s.local.revocation(ctx, &e); revocation != nil { // The rest is useful without it.
-				r.Revoked, r.Reason = revocation.Time, ledger.ReasonName(uint64(revocation.Reason))
+				r.Revoked = revocation.Time
+				r.Reason = ledger.ReasonName(uint64(revocation.Reason))
 			}
 		}
 		records = append(records, r)
@@ -147,11 +148,13 @@ func (s *Service) Find(ctx context.Context, text string, limit int) ([]Record, e
 // lookups returns the lookups of Find. Those for a date or a status come last, because many certificates share these.
 func lookups(text string, now int64) []store.Lookup {
 	const (
-		issued, old = `enroll_requests`, `imported_certificates`
-		published   = `state = 'published'`
-		never       = math.MaxInt64
+		issued    = `enroll_requests`
+		old       = `imported_certificates`
+		published = `state = 'published'`
+		never     = math.MaxInt64
 	)
-	word, digits := imported.WordPrefix+store.Term(text), strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
+	word := imported.WordPrefix + store.Term(text)
+	digits := strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
 	expiring := func(table, only string, r store.Range) store.Lookup {
 		return store.Lookup{Key: `serial`, Table: table, Column: `not_after`, Only: only, Range: r}
 	}
@@ -291,12 +294,13 @@ func (e *entry) record(q search) (_ Record, err error) {
 		Issuer:     fmt.Sprintf("%.*s", issuerIDLength, hashText(e.issuer)),
 		Imported:   e.imported != nil,
 	}
-	r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial})
+	r.position = imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}
 	if r.Imported {
 		r.position.Issuer = e.imported.Issuer
 	}
 	if r.Imported && e.imported.Revocation != nil {
-		r.Revoked, r.Reason = e.imported.Revocation.Time, ledger.ReasonName(uint64(e.imported.Revocation.Reason))
+		r.Revoked = e.imported.Revocation.Time
+		r.Reason = ledger.ReasonName(uint64(e.imported.Revocation.Reason))
 	}
 	if e.isDevice() {
 		r.DeviceSerial = cert.Subject.SerialNumber

@@ -126,7 +126,9 @@ func New(cfg Config) (*Service, error) {
 		Hosts:      cfg.Hosts,
 		Now:        cfg.Now,
 	})
-	s.credentials.service, s.local, s.names.turn = s, localStatuses{s}, make(chan struct{}, 1)
+	s.credentials.service = s
+	s.local = localStatuses{s}
+	s.names.turn = make(chan struct{}, 1)
 	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)

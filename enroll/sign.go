@@ -2,7 +2,6 @@ package enroll
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -41,14 +40,17 @@ func ParseCSR(data []byte) (*x509.CertificateRequest, error) {
 // DNS name also its common name, if that is a host name or an address.
 func NamesToSign(csr *x509.CertificateRequest) ([]string, error) {
 	asked, err := namesInExtensions(csr.Extensions)
+	if err != nil {
+		return nil, err
+	}
 	common := canonicalName(csr.Subject.CommonName)
 	if _, notAddress := netip.ParseAddr(common); len(asked.DNS) == 0 && (notAddress == nil || isNameOrPattern(common)) {
 		asked.add(common)
 	}
-	if err == nil && len(asked.DNS)+len(asked.IP) == 0 {
-		err = reason.New(reason.NameNotAllowed, "the request has no alternative name, and its common name %.100q is not a host name; create it again with the host's name", csr.Subject.CommonName)
+	if len(asked.DNS)+len(asked.IP) == 0 {
+		return nil, reason.New(reason.NameNotAllowed, "the request has no alternative name, and its common name %.100q is not a host name; create it again with the host's name", csr.Subject.CommonName)
 	}
-	if err = cmp.Or(err, asked.checkForm()); err != nil {
+	if err := asked.checkForm(); err != nil {
 		return nil, err
 	}
 	return asked.all(), nil
@@ -71,8 +73,10 @@ func (s *Service) Sign(ctx context.Context, request []byte, template string) (*I
 	}
 	req := Request{Template: template, PublicKey: csr.PublicKey, Evidence: csr.Raw}
 	for _, name := range names {
-		err := cmp.Or(s.credentials.checkUnclaimed(ctx, name, "", true), checkNoIdentity(s.cfg.Mirror, name))
-		if err != nil {
+		if err := s.credentials.checkUnclaimed(ctx, name, "", true); err != nil {
+			return nil, err
+		}
+		if err := checkNoIdentity(s.cfg.Mirror, name); err != nil {
 			return nil, err
 		}
 		req.Names.add(name)

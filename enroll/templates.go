@@ -35,15 +35,7 @@ func (s *Service) newDevice(ctx context.Context, d *client.Device) (*Device, err
 		return nil, err
 	}
 	device := &Device{KeyID: d.Key, Vendor: d.Vendor, Serial: d.Serial, DNSName: name, record: d}
-	p, _ := profile.ByID(uint16(d.Profile))
-	device.request, err = s.catalog.Request(ctx, d.Vendor, d.Serial, cmp.Or(p, new(profile.Profile)).Name)
-	if req := device.request; err == nil && (len(req.Inventory) > 0 || req.Program != ca.Builtin(req.Template)) {
-		var draft *authority.Draft
-		if draft, err = ca.Draft(req); err == nil {
-			device.names = draft.DNSNames
-			device.DNSName = draft.DNSNames[0]
-		}
-	}
+	err = device.applyTemplate(ctx, s.catalog, ca)
 	if _, refused := reason.CodeOf(err); err != nil && !refused {
 		return nil, unavailable(err)
 	}
@@ -51,12 +43,34 @@ func (s *Service) newDevice(ctx context.Context, d *client.Device) (*Device, err
 	return device, nil
 }
 
+// applyTemplate sets a device's signing request, and the names that its template gives it.
+func (d *Device) applyTemplate(ctx context.Context, templates *catalog.Catalog, ca *authority.Authority) (err error) {
+	var profileName string
+	if p, ok := profile.ByID(uint16(d.record.Profile)); ok {
+		profileName = p.Name
+	}
+	if d.request, err = templates.Request(ctx, d.Vendor, d.Serial, profileName); err != nil {
+		return err
+	}
+	if len(d.request.Inventory) == 0 && d.request.Program == ca.Builtin(d.request.Template) {
+		return nil // The device has only its default name.
+	}
+	draft, err := ca.Draft(d.request)
+	if err != nil {
+		return err
+	}
+	d.names = draft.DNSNames
+	d.DNSName = draft.DNSNames[0]
+	return nil
+}
+
 // CheckNames implements [Issuer].
 func (s *Service) CheckNames(ctx context.Context, template string, names Names) error {
 	req, err := s.systemRequest(ctx, template, names)
-	if err == nil {
-		_, _, err = s.checkRequest(ctx, req)
+	if err != nil {
+		return err
 	}
+	_, _, err = s.checkRequest(ctx, req)
 	return err
 }
 

@@ -36,7 +36,7 @@ var unitingBugs = []bug{
 		"programs/operator", "TestUnitingLosesNoStatus/none"},
 	{"listed-but-good", "OCSP has what the CRL lists in advance",
 		"enroll/imported/responder.go",
-		[]edit{{"|| listed.Known", "&& listed.Known"}},
+		[]edit{{"if listed.Known {", "if listed.Known && false {"}},
 		"programs/operator", "TestUnitingLosesNoStatus/none"},
 	{"bulk-misses-uncopied", "a bulk revocation covers what has not arrived",
 		"enroll/unitingstatus.go",

@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"encoding/json"
@@ -59,10 +58,11 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if err := r.parse(&in); err != nil {
 		return err
 	}
-	switch existing, err := s.accountOf(ctx, r.key); {
-	case err != nil:
+	existing, err := s.accountOf(ctx, r.key)
+	if err != nil {
 		return err
-	case existing != nil:
+	}
+	if existing != nil {
 		if err := r.at.checkDirectory(existing); err != nil {
 			return err
 		}
@@ -74,15 +74,15 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if in.OnlyReturnExisting {
 		return refuse(reason.ACMEAccountUnknown, "this key has no account")
 	}
-	err := checkContacts(in.Contact)
-	if err != nil {
+	if err := checkContacts(in.Contact); err != nil {
 		return err
 	}
+
 	a := &account{id: newID(s.now()), key: r.key, status: statusValid, contact: in.Contact}
-	if err = s.admit(ctx, r, a, in.Binding); err == nil {
-		err = s.useNonceOf(ctx, r, a)
+	if err := s.admit(ctx, r, a, in.Binding); err != nil {
+		return err
 	}
-	if err != nil {
+	if err := s.useNonceOf(ctx, r, a); err != nil {
 		return err
 	}
 	created, err := s.db.insertAccount(ctx, a, s.credentials, s.now())
@@ -92,8 +92,14 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	if created {
 		return r.writeAccount(w, http.StatusCreated, a)
 	}
-	if a, err = s.accountOf(ctx, r.key); a == nil { // A parallel request was first.
-		return cmp.Or[error](err, refuse(reason.ACMEAccountUnknown, "the account has changed its key"))
+
+	// A parallel request was first.
+	a, err = s.accountOf(ctx, r.key)
+	if err != nil {
+		return err
+	}
+	if a == nil {
+		return refuse(reason.ACMEAccountUnknown, "the account has changed its key")
 	}
 	if err := r.at.checkDirectory(a); err != nil {
 		return err
@@ -148,9 +154,10 @@ func (s *Server) verifyBinding(ctx context.Context, r *request, a *account, m *m
 	}
 	client, err := s.credentials.Authenticate(ctx, m.header.KeyID, func(secret string) bool {
 		key, err := decode(secret)
-		if err == nil {
-			payload, err = m.verify(key, r.url)
+		if err != nil {
+			return false
 		}
+		payload, err = m.verify(key, r.url)
 		return err == nil
 	})
 	if err != nil {
@@ -188,10 +195,13 @@ func (s *Server) deviceName(ctx context.Context, r *request) (string, error) {
 // authenticateDevice checks that a key is the identity key of a good device that the operator holds at this moment.
 func (s *Server) authenticateDevice(ctx context.Context, key crypto.PublicKey) (*enroll.Client, error) {
 	client, err := s.issuer.AuthenticateKey(ctx, key)
-	if err == nil && client.Device == nil {
+	if err != nil {
+		return nil, err
+	}
+	if client.Device == nil {
 		return nil, reason.New(reason.ClientNotPublished, "the key is not a device's identity key")
 	}
-	return client, err
+	return client, nil
 }
 
 func checkContacts(contacts []string) error {

@@ -76,15 +76,17 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 		return notFound("certificate")
 	}
 	client, err := s.authorizeRevocation(ctx, r, issued, in.Reason)
-	// The key of a revoked certificate may be public, so this request causes no write.
-	if err == nil && issued.Revoked {
-		err = refuse(reason.CertificateAlreadyRevoked, "certificate %x", cert.SerialNumber)
-	}
-	if err == nil && r.account == nil {
-		err = s.useNonce(ctx, r)
-	}
 	if err != nil {
 		return err
+	}
+	// The key of a revoked certificate may be public, so this request causes no write.
+	if issued.Revoked {
+		return refuse(reason.CertificateAlreadyRevoked, "certificate %x", cert.SerialNumber)
+	}
+	if r.account == nil {
+		if err := s.useNonce(ctx, r); err != nil {
+			return err
+		}
 	}
 	if err := s.issuer.Revoke(r.attribute(ctx), client, cert.SerialNumber, in.Reason); err != nil {
 		return err
@@ -102,7 +104,8 @@ func (r *request) attribute(ctx context.Context) context.Context {
 }
 
 // authorizeRevocation checks that the signer of a request may revoke a certificate. For the certificate's own account
-// and its key it returns the client instead, and leaves the decision to the issuer.
+// and its key it returns the client instead, and leaves the decision to the issuer. The client is nil if the account's
+// challenges authorise the revocation, so that the issuer makes no check of its own.
 func (s *Server) authorizeRevocation(
 	ctx context.Context, r *request, issued *enroll.Issued, crlReason int,
 ) (*enroll.Client, error) {
@@ -145,8 +148,11 @@ func (s *Server) authorizedIdentifiers(ctx context.Context, a *account) (map[ide
 	held := map[identifier]bool{}
 	for after := ""; ; {
 		orders, err := s.db.liveOrders(ctx, a.id, after, s.now())
-		if len(orders) == 0 || err != nil {
-			return held, err
+		if err != nil {
+			return nil, err
+		}
+		if len(orders) == 0 {
+			return held, nil
 		}
 		for _, o := range orders {
 			after = o.id
@@ -178,17 +184,20 @@ func certificateIdentifiers(cert *x509.Certificate) []identifier {
 // certificateByID finds a certificate by its identifier in RFC 9773 section 4.1.
 func (s *Server) certificateByID(ctx context.Context, id string) (*enroll.Issued, error) {
 	first, second, _ := strings.Cut(id, ".")
-	keyID, err1 := decode(first)
-	serial, err2 := decode(second)
-	if err1 != nil || err2 != nil || len(serial) == 0 || len(serial) > 21 {
+	keyID, keyErr := decode(first)
+	serial, serialErr := decode(second)
+	if keyErr != nil || serialErr != nil || len(serial) == 0 || len(serial) > 21 {
 		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in base64url, joined by a dot")
 	}
 	ctx = enroll.WithIssuer(ctx, func(ca *x509.Certificate) bool { return bytes.Equal(ca.SubjectKeyId, keyID) })
 	issued, err := s.published(ctx, new(big.Int).SetBytes(serial))
-	if err == nil && !bytes.Equal(keyID, issued.Certificate.AuthorityKeyId) {
+	if err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(keyID, issued.Certificate.AuthorityKeyId) {
 		return nil, notFound("certificate")
 	}
-	return issued, err
+	return issued, nil
 }
 
 // renewalInfo tells a client when to renew a certificate (RFC 9773 section 4.2). The window begins after two thirds of

@@ -177,7 +177,8 @@ func (s *Server) attempt(ctx context.Context, r *request, o *order, index int, k
 	}
 	var nfTypes []string
 	var failure *problem
-	if a := o.Authorizations[index]; kind == challengeToken {
+	a := o.Authorizations[index]
+	if kind == challengeToken {
 		key, err := s.secrets.Key(ctx, tokenKeyName)
 		if err != nil {
 			return unavailable(err)
@@ -199,7 +200,8 @@ func (s *Server) attempt(ctx context.Context, r *request, o *order, index int, k
 			a.Status = statusInvalid
 			a.Error = failure
 		} else {
-			a.Status, a.Validated = statusValid, s.now().UTC().Truncate(time.Second)
+			a.Status = statusValid
+			a.Validated = s.now().UTC().Truncate(time.Second)
 			o.NFTypes = append(o.NFTypes, nfTypes...)
 		}
 		o.followAuthorizations()

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// database holds the server's queries. A lookup returns nil without an error if there is no such row. A write reports
-// whether it changed a row, which is how a caller learns that it lost a race.
+// database holds the server's queries. A write reports whether it changed a row, which is how a caller learns that it
+// lost a race.
 type database struct {
 	sql    *store.DB
 	reads  *store.Statements
@@ -88,13 +88,14 @@ func (d *database) insertNonce(ctx context.Context, nonce []byte) (bool, error) 
 // purge deletes the nonces that sort before a prefix, and the orders that are due. It deletes in small steps, so that
 // requests get the database in between.
 func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time) error {
-	return errors.Join(
-		d.writer.Drain(ctx,
-			`DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`,
-			noncesBefore),
-		d.writer.Drain(ctx,
-			`DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`,
-			now.UnixMilli()))
+	// The tables are independent, so a failure in one must not let the other grow.
+	noncesErr := d.writer.Drain(ctx,
+		`DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`,
+		noncesBefore)
+	ordersErr := d.writer.Drain(ctx,
+		`DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`,
+		now.UnixMilli())
+	return errors.Join(noncesErr, ordersErr)
 }
 
 // insertAccount stores an account and counts it as a use of its credential. It does nothing if the key has an account.
@@ -122,8 +123,11 @@ func (d *database) insertAccount(
 		contact, device_name, created_at, stranger) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
 		a.id, thumbprint(a.key), der, a.credential, a.status, toJSON(a.contact), a.deviceName, now.UnixMilli(),
 		a.stranger)
-	if !created || err != nil {
+	if err != nil {
 		return false, unavailable(err)
+	}
+	if !created {
+		return false, nil
 	}
 	return refusal == nil, refusal
 }
@@ -140,17 +144,18 @@ func (a *account) useCredential(t *store.Tx, credentials *enroll.Credentials) er
 	if !unused {
 		return refuse(reason.CredentialSpent, "the binding key %s has been used", a.binding)
 	}
-	err := credentials.Use(t, a.credential)
-	if err == nil {
-		endBinding(t, a.binding)
+	if err := credentials.Use(t, a.credential); err != nil {
+		return err
 	}
-	return err
+	endBinding(t, a.binding)
+	return nil
 }
 
 const selectAccount = `SELECT a.id, public_key, status, contact, credential_id, device_name, imported, stranger,
 	COALESCE(directory, ''), COALESCE(is_open, 0)
 	FROM acme_accounts a LEFT JOIN enroll_credentials c ON c.id = credential_id `
 
+// account returns the account with an id, or nil if there is none.
 func (d *database) account(ctx context.Context, id string) (*account, error) {
 	if !plausibleID(id) {
 		return nil, nil
@@ -158,6 +163,7 @@ func (d *database) account(ctx context.Context, id string) (*account, error) {
 	return scanAccount(d.reads.QueryRowContext(ctx, selectAccount+`WHERE a.id = $1`, id))
 }
 
+// accountByKey returns the account of a key, or nil if there is none.
 func (d *database) accountByKey(ctx context.Context, key crypto.PublicKey) (*account, error) {
 	return scanAccount(d.reads.QueryRowContext(ctx, selectAccount+`WHERE thumbprint = $1`, thumbprint(key)))
 }
@@ -167,8 +173,11 @@ func scanAccount(row *sql.Row) (*account, error) {
 	var der []byte
 	ok, err := scanOne(row, &a.id, &der, &a.status, store.JSON(&a.contact), &a.credential, &a.deviceName,
 		&a.imported, &a.stranger, &a.directory, &a.open)
-	if !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	if a.isDevice() {
 		a.directory = enroll.DeviceDirectory
@@ -231,24 +240,34 @@ func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
 		`UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
 		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), store.Nullable(o.Serial), o.purgeTime().UnixMilli(),
 		o.id, o.version)
+	if err != nil {
+		return false, unavailable(err)
+	}
 	if ok {
 		o.version++
 	}
-	return ok, unavailable(err)
+	return ok, nil
 }
 
-// order returns an order if it belongs to the account.
+// order returns one of an account's orders. It refuses the id of another account's order like an unknown one.
 func (d *database) order(ctx context.Context, accountID, id string) (*order, error) {
 	if !plausibleID(id) {
-		return nil, nil
+		return nil, notFound("order in this account")
 	}
 	o := &order{id: id}
 	var data []byte
 	row := d.reads.QueryRowContext(ctx, `SELECT account_id, version, data FROM acme_orders WHERE id = $1`, id)
-	if ok, err := scanOne(row, &o.accountID, &o.version, &data); !ok || o.accountID != accountID {
+	ok, err := scanOne(row, &o.accountID, &o.version, &data)
+	if err != nil {
 		return nil, err
 	}
-	return o, json.Unmarshal(data, o)
+	if !ok || o.accountID != accountID {
+		return nil, notFound("order in this account")
+	}
+	if err := json.Unmarshal(data, o); err != nil {
+		return nil, err
+	}
+	return o, nil
 }
 
 // ordersPerPage is the most that liveOrders returns.

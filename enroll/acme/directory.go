@@ -93,24 +93,28 @@ func (s *Server) serveDirectory(w http.ResponseWriter, r *http.Request) error {
 // The binding may be nil.
 func (s *Server) admit(ctx context.Context, r *request, a *account, binding *json.RawMessage) error {
 	own, err := s.credentialOf(ctx, r.at)
+	if err != nil {
+		return err
+	}
 	switch {
-	case err != nil:
 	case r.at.name == enroll.DeviceDirectory:
 		a.deviceName, err = s.deviceName(ctx, r)
+		return err
 	case own != nil && own.Open:
-		a.credential, a.stranger = own.ID, s.origin(r.http)
 		if own.Status != enroll.CredentialActive {
 			return refuse(reason.CredentialRefused, "this directory takes no new accounts, because credential %s is %s",
 				own.ID, own.Status)
 		}
+		a.credential = own.ID
+		a.stranger = s.origin(r.http)
+		return nil
 	case binding == nil:
 		return newProblem(http.StatusForbidden, "externalAccountRequired", reason.ACMECredentialRefused,
 			"this directory needs a credential as the external account binding; a device registers at %s",
 			r.at.sibling(enroll.DeviceDirectory))
 	default:
-		err = s.bind(ctx, r, a, *binding)
+		return s.bind(ctx, r, a, *binding)
 	}
-	return err
 }
 
 // checkDirectory refuses an account of another directory.

@@ -117,8 +117,11 @@ func (s *Server) issue(ctx context.Context, o *order, req enroll.Request) error 
 	code, refused := reason.CodeOf(err)
 	switch {
 	case journalled != nil:
-		if err := s.record(ctx, o, journalled, outcome); err != nil || bytes.Equal(journalled.State, req.State) {
+		if err := s.record(ctx, o, journalled, outcome); err != nil {
 			return err
+		}
+		if bytes.Equal(journalled.State, req.State) {
+			return nil
 		}
 		return refuse(reason.ACMEOrderNotReady, "the order was finalised with another key before; create a new order")
 	case !errors.Is(outcome, enroll.ErrNotFound):
@@ -161,7 +164,10 @@ func (s *Server) record(ctx context.Context, o *order, issued *enroll.Issued, ou
 		switch {
 		case outcome == nil:
 			cert := issued.Certificate
-			o.Status, o.Serial, o.NotAfter, o.Error = statusValid, cert.SerialNumber.Text(16), cert.NotAfter, nil
+			o.Status = statusValid
+			o.Serial = cert.SerialNumber.Text(16)
+			o.NotAfter = cert.NotAfter
+			o.Error = nil
 		case o.Status == statusValid:
 		case errors.Is(outcome, enroll.ErrPending):
 			o.Status = statusProcessing

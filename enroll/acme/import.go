@@ -78,10 +78,13 @@ func (a ImportedAccount) insert(t *store.Tx) (isNew bool, err error) {
 func lockImportTarget(t *store.Tx, credential string) (revoked bool, err error) {
 	t.Change(`UPDATE enroll_credentials SET used = used WHERE id = $1`, credential)
 	found, err := t.Row(`SELECT revoked > 0 FROM enroll_credentials WHERE id = $1`, []any{credential}, &revoked)
-	if err == nil && !found {
-		err = reason.New(reason.CredentialNotFound, "there is no credential %.64q", credential)
+	if err != nil {
+		return false, err
 	}
-	return revoked, err
+	if !found {
+		return false, reason.New(reason.CredentialNotFound, "there is no credential %.64q", credential)
+	}
+	return revoked, nil
 }
 
 // ImportBindings stores the external account binding keys that another CA has handed out and that are still unused. The
@@ -104,11 +107,18 @@ func ImportBindings(
 		}
 	}
 	return store.Transact(ctx, db, func(t *store.Tx) error {
-		if revoked, err := lockImportTarget(t, credential); revoked || err != nil {
+		revoked, err := lockImportTarget(t, credential)
+		if err != nil {
 			return err
+		}
+		if revoked {
+			return nil
 		}
 		stored, err := store.Collect(ctx, t, store.Single[string],
 			`SELECT id FROM acme_bindings WHERE credential = $1 AND secret IS NOT NULL`, credential)
+		if err != nil {
+			return err
+		}
 		for _, id := range stored {
 			if encrypted[id] == nil {
 				endBinding(t, id)
@@ -118,7 +128,7 @@ func ImportBindings(
 			t.Change(`INSERT INTO acme_bindings (id, credential, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 				id, credential, secret)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -134,8 +144,11 @@ func (s *Server) importedBinding(ctx context.Context, id string) (key []byte, cr
 	}
 	found, err := scanOne(s.db.reads.QueryRowContext(ctx,
 		`SELECT secret, credential FROM acme_bindings WHERE id = $1 AND secret IS NOT NULL`, id), &key, &credential)
-	if !found {
+	if err != nil {
 		return nil, "", err
+	}
+	if !found {
+		return nil, "", nil
 	}
 	key, err = s.secrets.Decrypt(bindingColumn, id, key)
 	return key, credential, err
@@ -170,8 +183,11 @@ func ReadImported(ctx context.Context, db *store.DB) (*ImportedState, error) {
 		}
 	}
 	ended, err := store.Collect(ctx, db, store.Single[string], `SELECT id FROM acme_bindings WHERE secret IS NULL`)
+	if err != nil {
+		return state, store.Wrap("reading the imported binding keys", err)
+	}
 	for _, id := range ended {
 		state.EndedBindings[id] = true
 	}
-	return state, store.Wrap("reading the imported binding keys", err)
+	return state, nil
 }

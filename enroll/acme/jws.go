@@ -157,8 +157,11 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, signers si
 			return nil, err
 		}
 	}
-	if req.nonce, err = s.checkNonce(m.header.Nonce); err != nil || req.account == nil {
+	if req.nonce, err = s.checkNonce(m.header.Nonce); err != nil {
 		return req, err
+	}
+	if req.account == nil {
+		return req, nil
 	}
 	return req, s.useNonceOf(r.Context(), req, req.account)
 }

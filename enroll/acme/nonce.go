@@ -72,7 +72,9 @@ func (k *nonceKeys) use(n nonce) bool {
 	n.key.used[id] = struct{}{}
 	k.uses++
 	if k.uses == usesPerNonceKey {
-		k.current, k.previous, k.uses = newNonceKey(), k.current, 0
+		k.previous = k.current
+		k.current = newNonceKey()
+		k.uses = 0
 	}
 	return true
 }
@@ -117,11 +119,14 @@ func (s *Server) useNonce(ctx context.Context, r *request) (err error) {
 		fresh = s.nonces.use(r.nonce)
 	} else {
 		fresh, err = s.db.insertNonce(ctx, r.nonce.body)
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil && !fresh {
+	if !fresh {
 		return refuse(reason.RequestReplayed, "the nonce has been used before")
 	}
-	return err
+	return nil
 }
 
 func (s *Server) serveNonce(w http.ResponseWriter, r *http.Request) error {

@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"net/http"
@@ -204,16 +203,22 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 		return err
 	}
 	grant, err := s.authorize(ctx, r.account, o.names())
-	if err == nil && !r.account.isDevice() {
-		err = s.checkNames(ctx, grant)
-	}
 	if err != nil {
 		return err
 	}
-	if n, err := s.db.openOrders(ctx, r.account.id, s.now()); err != nil || n >= maxOpenOrders {
-		return cmp.Or[error](err,
-			refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", n))
+	if !r.account.isDevice() {
+		if err := s.checkNames(ctx, grant); err != nil {
+			return err
+		}
 	}
+	open, err := s.db.openOrders(ctx, r.account.id, s.now())
+	if err != nil {
+		return err
+	}
+	if open >= maxOpenOrders {
+		return refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", open)
+	}
+
 	if err := o.challenge(grant); err != nil {
 		return err
 	}
@@ -262,11 +267,7 @@ func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) 
 
 // loadOrder returns the order in the request's path, if it belongs to the request's account.
 func (s *Server) loadOrder(ctx context.Context, r *request) (*order, error) {
-	o, err := s.db.order(ctx, r.account.id, r.http.PathValue("id"))
-	if o == nil && err == nil {
-		return nil, notFound("order in this account")
-	}
-	return o, err
+	return s.db.order(ctx, r.account.id, r.http.PathValue("id"))
 }
 
 // changeOrder applies a change to an order and stores it. If another request has changed the order in the meantime, it
@@ -277,15 +278,16 @@ func (s *Server) changeOrder(ctx context.Context, o *order, change func() error)
 		if err := change(); err != nil {
 			return err
 		}
-		if stored, err := s.db.updateOrder(ctx, o); stored || err != nil {
+		stored, err := s.db.updateOrder(ctx, o)
+		if err != nil {
 			return err
+		}
+		if stored {
+			return nil
 		}
 		current, err := s.db.order(ctx, o.accountID, o.id)
 		if err != nil {
 			return err
-		}
-		if current == nil {
-			return notFound("order in this account")
 		}
 		*o = *current
 	}

@@ -61,7 +61,8 @@ func (s *Server) validate(ctx context.Context, r *request, kind string, a author
 	name := a.Identifier.Value
 	var ch *stepacme.Challenge
 	var cause error
-	for attempt, pauses := 0, s.network.Pauses; ; attempt++ {
+	pauses := s.network.Pauses
+	for attempt := 0; ; attempt++ {
 		ch = &stepacme.Challenge{
 			Type:   stepacme.ChallengeType(kind),
 			Status: stepacme.StatusPending,
@@ -78,7 +79,8 @@ func (s *Server) validate(ctx context.Context, r *request, kind string, a author
 	}
 	errorType := "connection"
 	if cause == nil && ch.Error != nil {
-		cause, errorType = ch.Error.Err, strings.TrimPrefix(ch.Error.Type, errorNamespace)
+		cause = ch.Error.Err
+		errorType = strings.TrimPrefix(ch.Error.Type, errorNamespace)
 	}
 	s.log.Info("an ACME challenge failed", "type", kind, "name", name, "error", cause)
 	errorType, detail := explainFailure(errorType, cause, r.account.open)

@@ -75,18 +75,21 @@ func (s *slice) check(now time.Time) ([]checked, error) {
 			return nil
 		}
 	}
+	grant := profile.Grant{LegacyRSA2048: true, SM2: true}
 	out := make([]checked, len(s.Items))
 	for i, it := range s.Items {
 		cert, err := parse(it.DER)
-		if err == nil {
-			out[i].cert = cert
-			err = prof.Check(cert, uint64(ledger.MillisOf(now)), profile.Grant{LegacyRSA2048: true, SM2: true})
-		}
-		if err == nil {
-			err = signed(cert)
-		}
-		out[i].Serial = it.Serial
 		if err != nil {
+			out[i].Result = failure(it.Serial, err)
+			continue
+		}
+		out[i].cert = cert
+		out[i].Serial = it.Serial
+		if err := prof.Check(cert, uint64(ledger.MillisOf(now)), grant); err != nil {
+			out[i].Result = failure(it.Serial, err)
+			continue
+		}
+		if err := signed(cert); err != nil {
 			out[i].Result = failure(it.Serial, err)
 		}
 	}

@@ -141,7 +141,7 @@ func (f *File) index() (int64, error) {
 		}
 		digest = ledger.Sum(frame)
 		f.extents = append(f.extents, extent{offset, digest, f.count, len(s.Items)})
-		f.count = f.count + len(s.Items)
+		f.count += len(s.Items)
 	}
 }
 
@@ -222,21 +222,28 @@ func (f *File) manifest(s *slice) *ledger.Manifest {
 // slice reads a slice, and names its items by the serials in their certificates.
 func (f *File) slice(p extent) (*slice, error) {
 	s, err := f.rawSlice(p)
-	if err == nil && !f.labelled.Load() {
+	if err != nil {
+		return nil, err
+	}
+	if !f.labelled.Load() {
 		for i, it := range s.Items {
 			s.Items[i].Serial = certifiedSerial(it.DER, it.Serial)
 		}
 	}
-	return s, err
+	return s, nil
 }
 
 func (f *File) rawSlice(p extent) (*slice, error) {
 	var s slice
 	frame, err := readFrame(f.r, p.offset, &s)
-	if err == io.EOF || errors.Is(err, errDamaged) || err == nil && ledger.Sum(frame) != p.digest {
+	damaged := err == io.EOF || errors.Is(err, errDamaged)
+	if err != nil && !damaged {
+		return nil, err
+	}
+	if damaged || ledger.Sum(frame) != p.digest {
 		return nil, reason.New(reason.BadBatchFile, "the file changed while it was being read")
 	}
-	return &s, err
+	return &s, nil
 }
 
 // certifiedSerial returns the serial in a DER certificate. It returns label if the certificate has none or does not

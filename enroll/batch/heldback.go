@@ -21,7 +21,9 @@ func (f *File) heldBack(s *slice, repeated []bool) map[int]Result {
 	for i, it := range s.Items {
 		if repeated[i] {
 			held[i] = repeatedKey(it)
-		} else if refusal := f.unreadable(s, i); refusal != nil {
+			continue
+		}
+		if refusal := f.unreadable(s, i); refusal != nil {
 			held[i] = failure(it.Serial, refusal)
 		}
 	}

@@ -266,7 +266,7 @@ func (im *Importer) add(name string, der []byte) error {
 		return nil
 	}
 	it := Item{Serial: name, DER: der}
-	issuer := []byte(nil)
+	var issuer []byte
 	if cert, err := profile.Read(der); err == nil {
 		if serial := serialOf(cert); serial != "" {
 			it.Serial = serial

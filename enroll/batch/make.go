@@ -92,7 +92,8 @@ func (cfg *MakeConfig) device(row Row) (d made, err error) {
 	// Verifying each new signature would be slow. "quorate batch check" and the members verify it later.
 	c.SkipVerify = true
 	if c.Profile.Instance {
-		c.Serial, c.Instance = "", row.Serial
+		c.Serial = ""
+		c.Instance = row.Serial
 	}
 	if len(c.DNSNames) == 0 && c.Profile.SANRequired {
 		name, err := ca.DefaultName(row.Serial, cfg.DNSSuffix)

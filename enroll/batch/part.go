@@ -58,13 +58,19 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 	picked := make([]bool, f.count)
 	named := map[string]string{}
 	for _, p := range f.extents {
-		var ca record.CA
 		s, err := f.slice(p)
-		if err == nil && c != nil {
-			err = c.Retry(ctx, func() (err error) { ca, err = s.registration(ctx, c); return err })
-		}
 		if err != nil {
 			return nil, err
+		}
+		var ca record.CA
+		if c != nil {
+			err := c.Retry(ctx, func() (err error) {
+				ca, err = s.registration(ctx, c)
+				return err
+			})
+			if err != nil {
+				return nil, err
+			}
 		}
 		for i, it := range s.Items {
 			picked[p.first+i] = only.take(it.Serial)
@@ -100,13 +106,16 @@ func sharedSubject(entry, first, second string) error {
 }
 
 // reportMissing reports the serials that take has not seen.
-func (only Selection) reportMissing(sink Sink) (err error) {
+func (only Selection) reportMissing(sink Sink) error {
 	for _, serial := range slices.Sorted(maps.Keys(only)) {
-		if !only[serial] && err == nil {
-			err = sink(Result{Serial: serial, Code: reason.NotInBatch})
+		if only[serial] {
+			continue
+		}
+		if err := sink(Result{Serial: serial, Code: reason.NotInBatch}); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // Revoked reports whether a batch has been revoked in bulk. It verifies the answer true against the log. Nothing proves
@@ -114,25 +123,35 @@ func (only Selection) reportMissing(sink Sink) (err error) {
 func Revoked(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, error) {
 	sources := c.Sources()
 	revoked, err := revokedAt(ctx, c, id)
-	for i := 1; i < len(sources) && !revoked && err == nil; i++ {
+	if err != nil {
+		return false, err
+	}
+	for i := 1; i < len(sources) && !revoked; i++ {
 		revoked, _ = revokedAt(ctx, sources[i], id) // After a failure, the first answer stands.
 	}
-	return revoked, err
+	return revoked, nil
 }
 
 func revokedAt(ctx context.Context, c *client.Client, id ledger.BatchID) (bool, error) {
 	ctx = client.WithAnnounced(ctx) // The record only says where to look.
 	var b record.Batch
-	if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &b); err != nil || b.BulkRevocations == nil {
+	if _, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &b); err != nil {
 		return false, err
 	}
-	event, err := c.Event(ctx, b.BulkRevocations[0].LogIndex)
-	if err == nil && !slices.ContainsFunc(event.BulkRevocations, func(e wire.BulkRevocationEffect) bool {
-		return e.Scope == ledger.ScopeBatch.String() && e.Target == id.String()
-	}) {
-		err = reason.New(reason.AnswerNotTrusted, "entry %d does not revoke batch %s", event.LogIndex, id)
+	if b.BulkRevocations == nil {
+		return false, nil
 	}
-	return err == nil, err
+	event, err := c.Event(ctx, b.BulkRevocations[0].LogIndex)
+	if err != nil {
+		return false, err
+	}
+	revokesBatch := slices.ContainsFunc(event.BulkRevocations, func(e wire.BulkRevocationEffect) bool {
+		return e.Scope == ledger.ScopeBatch.String() && e.Target == id.String()
+	})
+	if !revokesBatch {
+		return false, reason.New(reason.AnswerNotTrusted, "entry %d does not revoke batch %s", event.LogIndex, id)
+	}
+	return true, nil
 }
 
 // Drop writes a copy of the batch without the selected serials, and reports each to sink. The copy has the same id, and
@@ -179,13 +198,16 @@ func (f *File) Drop(
 			}
 		}
 		s.Items = kept
-		w.count = w.count + len(kept)
+		w.count += len(kept)
 		if dropped == nil {
 			err = w.frame(s) // unchanged, so that the receipts file still knows it
 		} else {
 			err = w.flush(&openSlice{slice: *s})
 		}
-		if err = cmp.Or(err, sink.all(dropped)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := sink.all(dropped); err != nil {
 			return err
 		}
 	}
@@ -197,5 +219,8 @@ func (f *File) Drop(
 			return err
 		}
 	}
-	return cmp.Or(only.reportMissing(sink), w.Close())
+	if err := only.reportMissing(sink); err != nil {
+		return err
+	}
+	return w.Close()
 }

@@ -45,10 +45,11 @@ func pipeline[In, Out any](
 			}
 			g.Go(func() error {
 				out, err := work(ctx, in)
-				if err == nil {
-					next <- out
+				if err != nil {
+					return err
 				}
-				return err
+				next <- out
+				return nil
 			})
 		}
 		return nil

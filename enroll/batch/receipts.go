@@ -38,8 +38,11 @@ type journalRecord struct {
 
 func (r *journalRecord) pack(receipts []Receipt) error {
 	raw, err := cbor.Marshal(receipts)
+	if err != nil {
+		return err
+	}
 	r.Packed = s2.Encode(nil, raw)
-	return err
+	return nil
 }
 
 func (r *journalRecord) unpack() (receipts []Receipt, err error) {
@@ -47,7 +50,10 @@ func (r *journalRecord) unpack() (receipts []Receipt, err error) {
 		return nil, errDamaged
 	}
 	raw, err := s2.Decode(nil, r.Packed)
-	if err != nil || cbor.Unmarshal(raw, &receipts) != nil || len(receipts) != len(r.Results) {
+	if err != nil {
+		return nil, errDamaged
+	}
+	if err := cbor.Unmarshal(raw, &receipts); err != nil || len(receipts) != len(r.Results) {
 		return nil, errDamaged
 	}
 	return receipts, nil
@@ -67,10 +73,10 @@ func openJournal(path string, id ledger.BatchID, channel ledger.Hash) (*journal,
 		return nil, err
 	}
 	j := &journal{f: f, offsets: map[ledger.Hash]int64{}}
-	if err = lock(f); err == nil {
-		err = j.resume(slices.Concat([]byte(receiptsMagic), id[:], channel[:]))
+	if err := lock(f); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), unlockAndClose(f))
 	}
-	if err != nil {
+	if err := j.resume(slices.Concat([]byte(receiptsMagic), id[:], channel[:])); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), unlockAndClose(f))
 	}
 	return j, nil
@@ -85,7 +91,8 @@ func CheckIdle(path string) error {
 	if err != nil {
 		return nil // Submit creates the file, or reports why it cannot.
 	}
-	if err := errors.Join(lock(f), unlockAndClose(f)); err != nil {
+	lockErr := lock(f)
+	if err := errors.Join(lockErr, unlockAndClose(f)); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
@@ -115,7 +122,7 @@ func (j *journal) resume(want []byte) error {
 			return err
 		}
 		j.offsets[r.Slice] = offset
-		offset = offset + int64(len(frame))
+		offset += int64(len(frame))
 	}
 }
 
@@ -132,13 +139,17 @@ func (j *journal) earlier(slice ledger.Hash) ([]Result, error) {
 
 func (j *journal) append(r *journalRecord) error {
 	frame, err := encodeFrame(r)
-	if err == nil {
-		_, err = j.f.Write(frame)
+	if err != nil {
+		return err
 	}
+	_, err = j.f.Write(frame)
 	return err
 }
 
-func (j *journal) close() error { return errors.Join(j.f.Sync(), unlockAndClose(j.f)) }
+func (j *journal) close() error {
+	err := j.f.Sync()
+	return errors.Join(err, unlockAndClose(j.f))
+}
 
 // FindReceipts reads a receipts file once, and calls found with the receipt of each of the given serials that has one.
 // If a device has several certificates, it takes the first. A serial may be a Result's Device. It does not verify the
@@ -153,11 +164,7 @@ func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r R
 		wanted[s] = true
 	}
 	for offset := int64(receiptsHead); len(wanted) > 0; {
-		var rec journalRecord
-		frame, err := readFrame(r, offset, &rec)
-		if err == nil {
-			err = rec.find(wanted, found)
-		}
+		size, err := findInRecord(r, offset, wanted, found)
 		switch {
 		case err == io.EOF:
 			return nil
@@ -167,9 +174,24 @@ func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r R
 		case err != nil:
 			return err
 		}
-		offset += int64(len(frame))
+		offset += size
 	}
 	return nil
+}
+
+// findInRecord is the part of FindReceipts for the record at an offset. It returns the record's size in bytes.
+func findInRecord(
+	r io.ReaderAt, offset int64, wanted map[string]bool, found func(serial string, r Receipt) error,
+) (int64, error) {
+	var rec journalRecord
+	frame, err := readFrame(r, offset, &rec)
+	if err != nil {
+		return 0, err
+	}
+	if err := rec.find(wanted, found); err != nil {
+		return 0, err
+	}
+	return int64(len(frame)), nil
 }
 
 // find passes on the record's receipts that are wanted, and removes their serials from wanted.

@@ -146,6 +146,9 @@ func adviseRevocation(ctx context.Context, c *client.Client, owner ledger.OrgID,
 		}
 	}
 	devices, err := lookUp(ctx, c, ids)
+	if err != nil {
+		return err
+	}
 	for i, d := range devices {
 		if d == nil || d.Status == ledger.Revoked {
 			continue
@@ -158,5 +161,5 @@ func adviseRevocation(ctx context.Context, c *client.Client, owner ledger.OrgID,
 		}
 		refused[i].Detail = fmt.Sprintf("key %x is published for %s; %s", d.KeyID, name, advice)
 	}
-	return err
+	return nil
 }

@@ -112,13 +112,24 @@ type Issuer struct {
 
 // OpenIssuer returns the Issuer for a CA's certificate file and its key, which is a file or a KMS URI.
 func OpenIssuer(certificateFile, keyName string, cfg IssuerConfig) (*Issuer, error) {
-	der, readErr := input.ImportCertificate(certificateFile)
-	parent, parseErr := ca.ParseIssuer(der)
-	key, keyErr := keystore.Open(keyName)
-	if err := cmp.Or(ca.CheckOCSPURL(cfg.OCSPURL), readErr, parseErr, keyErr); err != nil {
+	if err := ca.CheckOCSPURL(cfg.OCSPURL); err != nil {
 		return nil, err
 	}
-	switch spki, _ := ca.SPKI(key.Public()); {
+	der, err := input.ImportCertificate(certificateFile)
+	if err != nil {
+		return nil, err
+	}
+	parent, err := ca.ParseIssuer(der)
+	if err != nil {
+		return nil, err
+	}
+	key, err := keystore.Open(keyName)
+	if err != nil {
+		return nil, err
+	}
+
+	spki, _ := ca.SPKI(key.Public()) // A key that has no encoding matches no certificate.
+	switch {
 	case !parent.IsCA || !bytes.Equal(spki, parent.RawSubjectPublicKeyInfo):
 		return nil, fmt.Errorf("%s is not the certificate of a CA with this key", parent.Subject)
 	case cfg.Profile.Instance:

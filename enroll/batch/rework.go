@@ -67,6 +67,9 @@ func (s *slice) replaced(ctx context.Context, c *client.Client, owner ledger.Org
 		}
 	}
 	devices, err := lookUp(ctx, c, ids)
+	if err != nil {
+		return nil, err
+	}
 	for i, d := range devices {
 		if d != nil && d.KeyID == keyOf(s.Items[i].DER) {
 			devices[i] = nil
@@ -74,7 +77,7 @@ func (s *slice) replaced(ctx context.Context, c *client.Client, owner ledger.Org
 			d.Serial = names[i]
 		}
 	}
-	return devices, err
+	return devices, nil
 }
 
 // A Review says what a batch would replace, for the admins who approve it as a rework.
@@ -165,22 +168,23 @@ func (r *Review) add(serial string, d *client.Device, byCA bool) Result {
 		res.Detail += "; revives the revoked device"
 	}
 	if d.Holder != d.Owner {
-		r.Sold = r.Sold + 1
-		res.Detail = res.Detail + "; organisation " + d.Holder.String() + " holds the device"
+		r.Sold++
+		res.Detail += "; organisation " + d.Holder.String() + " holds the device"
 		if byCA {
 			res.Code = reason.ReworkUnproven
 		}
 	}
 	if d.Activation == ledger.Good || d.Activation == ledger.Suspended {
-		r.Activated = r.Activated + 1
-		res.Detail = res.Detail + "; its activation ends"
+		r.Activated++
+		res.Detail += "; its activation ends"
 	}
 	if d.Independent {
 		res.Code = reason.ActivationIndependent
 		res.Detail = "organisation " + d.Holder.String() + " activated it"
 	}
 	if res.Code == reason.Accepted && d.Serial != serial { // A refused row keeps the name that Drop needs.
-		res.Serial, res.Detail = d.Serial, fmt.Sprintf("%s; the batch calls it %q", res.Detail, serial)
+		res.Serial = d.Serial
+		res.Detail += fmt.Sprintf("; the batch calls it %q", serial)
 	}
 	return res
 }
@@ -191,14 +195,20 @@ func (u *upload) loadApproval(ctx context.Context) (err error) {
 	ctx = client.WithAnnounced(ctx) // The ledger makes the same check.
 	var b record.Batch
 	id := u.f.ID()
-	if _, err := record.GetterOf(ctx, u.Client).Into(record.KindBatch, id[:], &b); err != nil || b.Rework == nil {
+	if _, err := record.GetterOf(ctx, u.Client).Into(record.KindBatch, id[:], &b); err != nil {
 		return err
 	}
-	if u.root, u.paths, err = u.f.Contents(); err == nil && u.root != b.Rework.Root {
+	if b.Rework == nil {
+		return nil
+	}
+	if u.root, u.paths, err = u.f.Contents(); err != nil {
+		return err
+	}
+	if u.root != b.Rework.Root {
 		return reason.New(reason.ReworkNotApproved, "the admins approved the contents %x, but the file has %x",
 			b.Rework.Root, u.root)
 	}
-	return err
+	return nil
 }
 
 // rekeys returns the operation that replaces a device's key for each item of a slice, or nil for an item that replaces
@@ -209,8 +219,13 @@ func (u *upload) rekeys(ctx context.Context, p extent, s *slice) ([][]byte, erro
 		return bodies, nil
 	}
 	devices, err := s.replaced(client.WithAnnounced(ctx), u.Client, u.owner) // The ledger checks each rekey.
+	if err != nil {
+		return nil, err
+	}
 	_, paths := s.tree()
-	above, id, ca := u.paths[slices.Index(u.f.extents, p)], u.f.ID(), s.caID()
+	above := u.paths[slices.Index(u.f.extents, p)]
+	id := u.f.ID()
+	ca := s.caID()
 	for i, d := range devices {
 		if d != nil {
 			bodies[i] = ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{
@@ -224,5 +239,5 @@ func (u *upload) rekeys(ctx context.Context, p extent, s *slice) ([][]byte, erro
 			})
 		}
 	}
-	return bodies, err
+	return bodies, nil
 }

@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,10 +41,10 @@ func (s *Submitter) Submit(
 	ctx context.Context, f *File, receiptsPath string, sink Sink,
 ) (short []Shortfall, err error) {
 	u, err := f.newUpload(ctx, s)
-	if err == nil {
-		err = u.loadApproval(ctx)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := u.loadApproval(ctx); err != nil {
 		return nil, err
 	}
 	j, err := openJournal(receiptsPath, f.ID(), u.channel)
@@ -70,15 +69,26 @@ func (s *Submitter) Submit(
 	})
 	// The refusal of a whole transaction is not on the log, and callers give a revoked batch up for good.
 	if code, _ := reason.CodeOf(err); code == reason.BatchRevoked {
-		if revoked, err := Revoked(ctx, s.Client, f.ID()); !revoked {
-			return nil, cmp.Or(err, error(reason.New(reason.AnswerNotTrusted, "the node refuses batch %s as revoked, but shows no revocation; use another node", f.ID())))
+		revoked, err := Revoked(ctx, s.Client, f.ID())
+		if err != nil {
+			return nil, err
+		}
+		if !revoked {
+			return nil, reason.New(reason.AnswerNotTrusted,
+				"the node refuses batch %s as revoked, but shows no revocation; use another node", f.ID())
 		}
 	}
-	if err != nil || refused.all == 0 {
+	if err != nil {
 		return nil, err
 	}
+	if refused.all == 0 {
+		return nil, nil
+	}
 	q, err := readQuotas(ctx, s.Client, f.LineKey(), s.Now())
-	return q.shortfalls(refused), err
+	if err != nil {
+		return nil, err
+	}
+	return q.shortfalls(refused), nil
 }
 
 // An upload is one run of a Submitter on one file.
@@ -182,10 +192,10 @@ func (u *upload) publish(p *client.Publisher, ctx context.Context, channel ledge
 // small.
 func (s *Submitter) DryRun(ctx context.Context, f *File, sink Sink) ([]Shortfall, error) {
 	u, err := f.newUpload(ctx, s)
-	if err == nil {
-		err = u.loadApproval(ctx)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := u.loadApproval(ctx); err != nil {
 		return nil, err
 	}
 	q, err := readQuotas(ctx, s.Client, f.LineKey(), s.Now())
@@ -235,12 +245,16 @@ func (u *upload) trySlice(ctx context.Context, p extent) ([]checked, error) {
 	out := make([]checked, len(all))
 	for i, o := range outcomes {
 		out[i].Result = all[i]
-		if o.Code == reason.Accepted || overQuota(o.Code) {
-			if out[i].cert, err = profile.Read(o.DER); err != nil {
-				out[i].Result = failure(o.Name, err)
-			} else if serial, err := ca.Identifier.Serial(out[i].cert, ca.Key); err == nil {
-				out[i].cert = out[i].cert.WithSerial(serial)
-			}
+		if o.Code != reason.Accepted && !overQuota(o.Code) {
+			continue
+		}
+		out[i].cert, err = profile.Read(o.DER)
+		if err != nil {
+			out[i].Result = failure(o.Name, err)
+			continue
+		}
+		if serial, err := ca.Identifier.Serial(out[i].cert, ca.Key); err == nil {
+			out[i].cert = out[i].cert.WithSerial(serial)
 		}
 	}
 	return out, nil
@@ -329,7 +343,8 @@ func results(ctx context.Context, f *File, p *client.Publisher, outcomes []clien
 				out[i].Code = reason.Accepted
 			}
 			if first := o.Found.Effects.FirstStatus(); first != ledger.Good {
-				out[i].Status, out[i].Detail = first, fmt.Sprintf("published, but %s in advance", first)
+				out[i].Status = first
+				out[i].Detail = fmt.Sprintf("published, but %s in advance", first)
 			}
 		}
 	}

@@ -28,19 +28,23 @@ func continuingNonce(old ledger.BatchID) [16]byte {
 func Resolve(ctx context.Context, c *client.Client, owner ledger.OrgID, id ledger.BatchID) (ledger.BatchID, error) {
 	ctx = client.WithAnnounced(ctx) // Only a batch with this lot's nonce can be the result.
 	var own record.Batch
-	if known, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &own); err != nil ||
-		known && own.Owner == owner {
+	known, err := record.GetterOf(ctx, c).Into(record.KindBatch, id[:], &own)
+	if err != nil {
 		return id, err
 	}
+	if known && own.Owner == owner {
+		return id, nil
+	}
+
 	nonce := continuingNonce(id)
 	found := id
 	first := uint64(math.MaxUint64)
 	for rec, err := range c.Records(ctx, record.KindBatch, nil, nil) {
-		var b record.Batch
-		if err == nil {
-			err = ledger.Decode(rec.Value, &b)
-		}
 		if err != nil {
+			return id, fmt.Errorf("listing the batches: %w", err)
+		}
+		var b record.Batch
+		if err := ledger.Decode(rec.Value, &b); err != nil {
 			return id, fmt.Errorf("listing the batches: %w", err)
 		}
 		newID := (&ledger.Manifest{LineKey: b.LineKey, Nonce: nonce}).Batch()

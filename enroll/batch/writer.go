@@ -71,15 +71,18 @@ func NewWriter(out io.Writer, cfg WriterConfig) (*Writer, error) {
 	if _, err := io.WriteString(out, fileMagic); err != nil {
 		return nil, err
 	}
-	if err := w.frame(w.header); err != nil || old == nil {
-		return w, err
+	if err := w.frame(w.header); err != nil {
+		return nil, err
+	}
+	if old == nil {
+		return w, nil
 	}
 	for _, p := range old.extents {
 		s, err := old.slice(p)
-		if err == nil {
-			err = w.frame(s)
-		}
 		if err != nil {
+			return nil, err
+		}
+		if err := w.frame(s); err != nil {
 			return nil, err
 		}
 	}
@@ -114,15 +117,17 @@ func (w *Writer) add(it Item, kind slice) error {
 		i = len(w.open)
 		w.open = append(w.open, &openSlice{slice: kind})
 	}
-	s, size, weight := w.open[i], len(it.DER)+itemOverhead, profile.CertificateWeight(it.DER)
+	s := w.open[i]
+	size := len(it.DER) + itemOverhead
+	weight := profile.CertificateWeight(it.DER)
 	if len(s.Items) == maxSliceItems || s.size+size > maxSliceBytes || s.weight+weight > maxSliceWeight {
 		if err := w.flush(s); err != nil {
 			return err
 		}
 	}
 	s.Items = append(s.Items, it)
-	s.size = s.size + size
-	s.weight = s.weight + weight
+	s.size += size
+	s.weight += weight
 	w.count++
 	return nil
 }

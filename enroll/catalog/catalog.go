@@ -70,8 +70,11 @@ func (c *Catalog) Program(ctx context.Context, name string) (*authority.Program,
 	var stored string
 	found, err := store.Found(c.reads.QueryRowContext(ctx, `SELECT definition FROM templates WHERE name = $1`, name),
 		&stored)
-	if err != nil || !found {
-		return nil, cmp.Or(err, notFound(name))
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, notFound(name)
 	}
 	if last, ok := c.compiled.Load(name); ok && last.(*compiled).definition == stored {
 		return last.(*compiled).program, nil
@@ -81,10 +84,11 @@ func (c *Catalog) Program(ctx context.Context, name string) (*authority.Program,
 		return nil, err
 	}
 	p, err := c.cfg.CA().Compile(def, name)
-	if err == nil {
-		c.compiled.Store(name, &compiled{stored, p})
+	if err != nil {
+		return nil, err
 	}
-	return p, err
+	c.compiled.Store(name, &compiled{stored, p})
+	return p, nil
 }
 
 // Compile parses a template without storing it. Errors in its text name the given file, or else the template.
@@ -111,18 +115,24 @@ func (c *Catalog) Template(ctx context.Context, name string) (Template, error) {
 // Templates describes at most limit templates whose names follow after, without their texts.
 func (c *Catalog) Templates(ctx context.Context, after string, limit int) (all []Template, err error) {
 	names, err := store.Collect(ctx, c.reads, store.Single[string], `SELECT name FROM templates`)
+	if err != nil {
+		return nil, err
+	}
 	for _, t := range authority.Templates() {
 		names = append(names, string(t))
 	}
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		if err == nil && name > after && len(all) < limit {
-			var t Template
-			t, err = c.Template(ctx, name)
-			t.Text = ""
-			all = append(all, t)
+		if name <= after || len(all) >= limit {
+			continue
 		}
+		t, err := c.Template(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		t.Text = ""
+		all = append(all, t)
 	}
-	return all, err
+	return all, nil
 }
 
 // change runs f in a transaction that excludes all other changes of templates and of the inventory.
@@ -144,7 +154,10 @@ func (c *Catalog) Add(ctx context.Context, def authority.Definition, file string
 		if c.cfg.CA().Builtin(authority.Template(def.Name)) != nil ||
 			!t.Change(`INSERT INTO templates (name, definition) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
 				def.Name, encode(def)) {
-			return cmp.Or[error](t.Err(), reason.New(reason.TemplateExists, "there is a template %q already", def.Name))
+			if err := t.Err(); err != nil {
+				return err
+			}
+			return reason.New(reason.TemplateExists, "there is a template %q already", def.Name)
 		}
 		return nil
 	})
@@ -161,7 +174,9 @@ func (c *Catalog) Update(ctx context.Context, def authority.Definition, file str
 		return reason.New(reason.TemplateInvalid,
 			"the kind of template %q is %s and cannot change; add another template", def.Name, old.Kind)
 	}
-	def.Kind, def.Text, def.Validity = old.Kind, cmp.Or(def.Text, old.Text), cmp.Or(def.Validity, old.Validity)
+	def.Kind = old.Kind
+	def.Text = cmp.Or(def.Text, old.Text)
+	def.Validity = cmp.Or(def.Validity, old.Validity)
 	if len(def.Keys) == 0 {
 		def.Keys = old.Keys
 	}
@@ -173,8 +188,12 @@ func (c *Catalog) Update(ctx context.Context, def authority.Definition, file str
 		return err
 	}
 	return c.change(ctx, func(t *store.Tx) error {
-		if !t.Change(`UPDATE templates SET definition = $2 WHERE name = $1`, def.Name, encode(def)) {
-			return cmp.Or(t.Err(), notFound(def.Name))
+		n, err := t.Exec(`UPDATE templates SET definition = $2 WHERE name = $1`, def.Name, encode(def))
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			return notFound(def.Name)
 		}
 		return nil
 	})
@@ -200,18 +219,27 @@ func (c *Catalog) Remove(ctx context.Context, name string) error {
 			UNION ALL SELECT 'the device ' || device FROM inventory WHERE template = $1 AND template <> ''
 			UNION ALL SELECT 'the credential ' || id FROM enroll_credentials
 			WHERE template = $1 AND revoked = 0 LIMIT 1`, []any{name}, &user)
+		if err != nil {
+			return err
+		}
 		if found {
 			return reason.New(reason.TemplateInUse, "%s uses template %q", user, name)
 		}
-		return err
+		return nil
 	})
 }
 
 // Use keeps a template from being removed until a transaction ends. It refuses one that has been removed.
 func Use(t *store.Tx, name string) error {
-	if name != "" && authority.Template(name).Profile() == 0 &&
-		!t.Change(`UPDATE templates SET name = name WHERE name = $1`, name) {
-		return cmp.Or(t.Err(), notFound(name))
+	if name == "" || authority.Template(name).Profile() != 0 {
+		return nil // Nobody can remove a built-in template.
+	}
+	n, err := t.Exec(`UPDATE templates SET name = name WHERE name = $1`, name)
+	if err != nil {
+		return err
+	}
+	if n == 0 {
+		return notFound(name)
 	}
 	return nil
 }
@@ -222,8 +250,12 @@ func (c *Catalog) SetDefault(ctx context.Context, profile, name string) error {
 		return err
 	}
 	return c.change(ctx, func(t *store.Tx) error {
-		if !t.Change(`UPDATE template_defaults SET template = $2 WHERE profile = $1`, profile, name) {
-			return cmp.Or(t.Err(), notADevice(profile))
+		n, err := t.Exec(`UPDATE template_defaults SET template = $2 WHERE profile = $1`, profile, name)
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			return notADevice(profile)
 		}
 		return Use(t, name)
 	})
@@ -236,11 +268,14 @@ func notADevice(profile string) error {
 
 func (c *Catalog) deviceProgram(ctx context.Context, name string) (*authority.Program, error) {
 	p, err := c.Program(ctx, name)
-	if err == nil && !p.Kind.IsDevice() {
+	if err != nil {
+		return nil, err
+	}
+	if !p.Kind.IsDevice() {
 		return nil, reason.New(reason.TemplateNotAllowed, "template %q is of the kind %s, which is not for devices",
 			name, p.Kind)
 	}
-	return p, err
+	return p, nil
 }
 
 // Request returns the signing request of a device, without a key: its template and its attributes.
@@ -251,13 +286,17 @@ func (c *Catalog) Request(ctx context.Context, vendor, serial, profile string) (
 		`SELECT COALESCE(NULLIF(v.template, ''), d.template), COALESCE(v.attributes, '{}')
 		FROM template_defaults d LEFT JOIN inventory v ON v.device = $2 WHERE d.profile = $1`, profile, holder(req)),
 		&name, store.JSON(&req.Inventory))
-	if err != nil || !found {
-		return req, cmp.Or(err, notADevice(profile))
+	if err != nil {
+		return req, err
 	}
-	if req.Program, err = c.deviceProgram(ctx, name); err == nil {
-		req.Template = req.Program.Kind
+	if !found {
+		return req, notADevice(profile)
 	}
-	return req, err
+	if req.Program, err = c.deviceProgram(ctx, name); err != nil {
+		return req, err
+	}
+	req.Template = req.Program.Kind
+	return req, nil
 }
 
 // Draft applies a request's template and makes the checks of Config.Check.
@@ -280,24 +319,30 @@ func (c *Catalog) try(ctx context.Context, def authority.Definition, file string
 	}
 	req := sample(p)
 	d, err := c.cfg.CA().Draft(req)
-	if err == nil {
-		d.DNSNames = slices.DeleteFunc(d.DNSNames, func(name string) bool { return strings.HasSuffix(name, unknown) })
-		d.URIs = slices.DeleteFunc(d.URIs, func(uri *url.URL) bool {
-			return strings.HasSuffix(uri.Hostname(), unknown)
-		})
-		if err := c.cfg.Check(ctx, req, d); err != nil {
-			return nil, restate(err, reason.TemplateInvalid, "")
+	if err != nil {
+		if causedBySample(err) {
+			return p, nil
 		}
-		_, err = c.cfg.CA().Preview(req)
+		return nil, restate(err, reason.TemplateInvalid, "")
 	}
+	d.DNSNames = slices.DeleteFunc(d.DNSNames, func(name string) bool { return strings.HasSuffix(name, unknown) })
+	d.URIs = slices.DeleteFunc(d.URIs, func(uri *url.URL) bool { return strings.HasSuffix(uri.Hostname(), unknown) })
+	if err := c.cfg.Check(ctx, req, d); err != nil {
+		return nil, restate(err, reason.TemplateInvalid, "")
+	}
+	if _, err := c.cfg.CA().Preview(req); err != nil && !causedBySample(err) {
+		return nil, restate(err, reason.TemplateInvalid, "")
+	}
+	return p, nil
+}
+
+// causedBySample reports whether a template that has failed for a made-up request may work for a real one.
+func causedBySample(err error) bool {
 	// The function "fail" gives the code TemplateNotAllowed. The template may be meant for a later issuer with other
 	// constraints.
 	code, _ := reason.CodeOf(err)
-	if err == nil || code == reason.TemplateNotAllowed || code == reason.ChainInvalid ||
-		strings.Contains(strings.ToLower(err.Error()), unknown) {
-		return p, nil
-	}
-	return nil, restate(err, reason.TemplateInvalid, "")
+	return code == reason.TemplateNotAllowed || code == reason.ChainInvalid ||
+		strings.Contains(strings.ToLower(err.Error()), unknown)
 }
 
 // sample returns a request for a template, with every attribute that the text mentions.
@@ -332,9 +377,14 @@ func (c *Catalog) tryOnRows(ctx context.Context, old, changed *authority.Program
 		return err
 	}
 	rows, err := c.rows(ctx, `template = $1 AND template <> '' LIMIT $2`, old.Name, sampledRows)
-	if err == nil && len(t.DefaultFor) > 0 {
-		var more []Row
-		more, err = c.rows(ctx, `template = '' LIMIT $1`, sampledRows)
+	if err != nil {
+		return err
+	}
+	if len(t.DefaultFor) > 0 {
+		more, err := c.rows(ctx, `template = '' LIMIT $1`, sampledRows)
+		if err != nil {
+			return err
+		}
 		rows = append(rows, more...)
 	}
 	for _, row := range rows {
@@ -344,7 +394,7 @@ func (c *Catalog) tryOnRows(ctx context.Context, old, changed *authority.Program
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // restate gives a refusal another code and a prefix. It leaves other errors alone.

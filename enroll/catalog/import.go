@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -65,44 +64,71 @@ func Import(ctx context.Context, to Importer, rows iter.Seq2[Row, error], opts I
 		return progress.Done, err
 	}
 	for row, err := range rows {
-		rowSize := len(encode(row))
-		if err == nil && (len(part.Rows) == pageRows || size+rowSize > maxPartBytes) {
-			_, err = send()
-		}
 		if err != nil {
 			return 0, err
 		}
+		rowSize := len(encode(row))
+		if len(part.Rows) == pageRows || size+rowSize > maxPartBytes {
+			if _, err := send(); err != nil {
+				return 0, err
+			}
+		}
 		part.Rows = append(part.Rows, row)
-		size = size + rowSize
-		count = count + 1
+		size += rowSize
+		count++
 	}
-	for part.Finish = true; ; {
-		if done, err := send(); done || err != nil {
+	part.Finish = true
+	for {
+		done, err := send()
+		if err != nil {
 			return count, err
+		}
+		if done {
+			return count, nil
 		}
 	}
 }
 
 // Advance takes one step of an import. After a refusal, the import is discarded.
-func (c *Catalog) Advance(ctx context.Context, part Part) (progress Progress, err error) {
+func (c *Catalog) Advance(ctx context.Context, part Part) (Progress, error) {
 	if part.Import == 0 {
 		part.Import = 1 + rand.Int64N(1<<52) // JSON readers keep such a number exactly.
-		_, err = c.cfg.DB.ExecContext(ctx, `INSERT INTO inventory_imports (id, touched) VALUES ($1, $2)`,
+		_, err := c.cfg.DB.ExecContext(ctx, `INSERT INTO inventory_imports (id, touched) VALUES ($1, $2)`,
 			part.Import, c.cfg.Now().UnixMilli())
+		if err != nil {
+			return Progress{Import: part.Import}, err
+		}
 	}
-	if err == nil && len(part.Rows) > 0 {
-		err = c.stage(ctx, part)
-	}
-	for i := 0; i < pagesPerStep && err == nil && part.Finish && !progress.Done; i++ {
-		progress.Done, err = c.finishPage(ctx, part)
-	}
+	done, err := c.applyPart(ctx, part)
 	if _, refused := reason.CodeOf(err); refused {
 		// If this fails, the import's lease ends it.
 		_, _ = c.cfg.DB.ExecContext(ctx, `UPDATE inventory_imports SET revision = -1 WHERE id = $1 AND revision = 0`,
 			part.Import)
 	}
-	progress.Import = part.Import
-	return progress, err
+	return Progress{Import: part.Import, Done: done}, err
+}
+
+// applyPart stages a part's rows and, if the part asks for that, works on finishing the import. It reports whether the
+// import has taken effect.
+func (c *Catalog) applyPart(ctx context.Context, part Part) (bool, error) {
+	if len(part.Rows) > 0 {
+		if err := c.stage(ctx, part); err != nil {
+			return false, err
+		}
+	}
+	if !part.Finish {
+		return false, nil
+	}
+	for range pagesPerStep {
+		done, err := c.finishPage(ctx, part)
+		if err != nil {
+			return false, err
+		}
+		if done {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 func ended(part Part) error {
@@ -127,12 +153,20 @@ func (c *Catalog) stage(ctx context.Context, part Part) error {
 		}
 	}
 	return store.Transact(ctx, c.cfg.DB, func(t *store.Tx) error {
-		if !t.Change(`UPDATE inventory_imports SET touched = $2, checked_at = -1 WHERE id = $1 AND revision = 0`,
-			part.Import, c.cfg.Now().UnixMilli()) {
-			return cmp.Or(t.Err(), ended(part))
+		open, err := t.Exec(`UPDATE inventory_imports SET touched = $2, checked_at = -1 WHERE id = $1 AND revision = 0`,
+			part.Import, c.cfg.Now().UnixMilli())
+		if err != nil {
+			return err
 		}
-		if insert(t, `inventory_rows (device, import_id, line, template, attributes)`, rows) < len(rows) {
-			return cmp.Or(t.Err(), invalidRow(part.File, 0, "the import has a device twice"))
+		if open == 0 {
+			return ended(part)
+		}
+		inserted := insert(t, `inventory_rows (device, import_id, line, template, attributes)`, rows)
+		if err := t.Err(); err != nil {
+			return err
+		}
+		if inserted < len(rows) {
+			return invalidRow(part.File, 0, "the import has a device twice")
 		}
 		insert(t, `inventory_names (device, import_id, scope, label)`, names)
 		return nil
@@ -169,21 +203,25 @@ func (c *Catalog) namesOf(
 		}
 	}
 	suits := false
+	var firstRefusal error
 	for _, p := range programs[row.Template] {
-		d, failure := c.Draft(ctx, row.request(p))
-		if _, refused := reason.CodeOf(failure); failure != nil && !refused {
-			return nil, failure
+		d, err := c.Draft(ctx, row.request(p))
+		if _, refused := reason.CodeOf(err); refused {
+			if firstRefusal == nil {
+				firstRefusal = err
+			}
+			continue
 		}
-		err = cmp.Or(err, failure)
-		if failure == nil {
-			names = append(names, c.ClaimOf(row.request(p), d).names...)
-			suits = true
+		if err != nil {
+			return nil, err
 		}
+		names = append(names, c.ClaimOf(row.request(p), d).names...)
+		suits = true
 	}
 	if suits {
 		return names, nil
 	}
-	return nil, err
+	return nil, firstRefusal
 }
 
 func (c *Catalog) candidates(ctx context.Context, template string) (programs []*authority.Program, err error) {
@@ -191,16 +229,21 @@ func (c *Catalog) candidates(ctx context.Context, template string) (programs []*
 	if template == "" {
 		names, err = store.Collect(ctx, c.reads, store.Single[string],
 			`SELECT DISTINCT template FROM template_defaults WHERE template <> profile`)
+		if err != nil {
+			return nil, err
+		}
 		if len(names) == 0 {
 			names = []string{string(authority.SmallCell)}
 		}
 	}
 	for _, name := range names {
-		p, failure := c.deviceProgram(ctx, name)
+		p, err := c.deviceProgram(ctx, name)
+		if err != nil {
+			return nil, err
+		}
 		programs = append(programs, p)
-		err = cmp.Or(err, failure)
 	}
-	return programs, err
+	return programs, nil
 }
 
 // pageEnd returns the last device of the page of an import's rows that follows after, or "" if there is no such page.
@@ -222,25 +265,35 @@ func (c *Catalog) finishPage(ctx context.Context, part Part) (done bool, err err
 		found, err := t.Row(`UPDATE inventory_imports SET touched = $2 WHERE id = $1 AND revision >= 0
 			RETURNING revision, checked_at, checked_to`, []any{part.Import, c.cfg.Now().UnixMilli()}, &revision,
 			&checkedAt, &after)
-		if err != nil || !found {
-			return cmp.Or(err, ended(part))
+		if err != nil {
+			return err
 		}
-		if done = revision > 0; done { // The client has missed the answer.
+		if !found {
+			return ended(part)
+		}
+		if revision > 0 { // The client has missed the answer.
+			done = true
 			return nil
 		}
 		if checkedAt != current {
 			after = ""
 		}
 		last, err := pageEnd(t, part.Import, after)
-		done = last == ""
-		if err != nil || done {
-			return cmp.Or(err, commit(t, part, current+1))
+		if err != nil {
+			return err
+		}
+		if last == "" {
+			done = true
+			return commit(t, part, current+1)
 		}
 		t.Change(`UPDATE inventory_imports SET checked_at = $2, checked_to = $3 WHERE id = $1`,
 			part.Import, current, last)
 		return c.checkPage(t, part, after, last)
 	})
-	return done && err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return done, nil
 }
 
 func commit(t *store.Tx, part Part, revision int64) error {
@@ -287,10 +340,15 @@ func (c *Catalog) checkPage(t *store.Tx, part Part, after, last string) error {
 	templates, err := store.Collect(t.Context(), t, store.Single[string],
 		`SELECT DISTINCT template FROM inventory_rows WHERE import_id = $1 AND device > $2 AND device <= $3`,
 		part.Import, after, last)
-	for _, template := range templates {
-		err = cmp.Or(err, restate(Use(t, template), reason.InventoryInvalid, part.File+": "))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, template := range templates {
+		if err := Use(t, template); err != nil {
+			return restate(err, reason.InventoryInvalid, part.File+": ")
+		}
+	}
+	return nil
 }
 
 // Sweep deletes the rows that later imports have replaced, and those of discarded and abandoned imports. Call it
@@ -304,13 +362,20 @@ func (c *Catalog) Sweep(ctx context.Context) error {
 	}
 	imports, err := store.Collect(ctx, c.reads, func(i *[2]int64) []any { return []any{&i[0], &i[1]} },
 		`SELECT id, revision FROM inventory_imports WHERE revision <> 0 AND swept = 0`)
+	if err != nil {
+		return fmt.Errorf("deleting old imports: %w", err)
+	}
+	var failures []error // An import that cannot be swept must not keep the rows of the others.
 	for _, i := range imports {
-		err = cmp.Or(err, c.sweep(ctx, i[0], i[1]))
+		if err := c.sweep(ctx, i[0], i[1]); err != nil {
+			failures = append(failures, err)
+		}
 	}
-	if err == nil {
-		_, err = c.cfg.DB.ExecContext(ctx, `DELETE FROM inventory_imports WHERE swept = 1
-			AND NOT EXISTS (SELECT 1 FROM inventory_rows WHERE import_id = inventory_imports.id)`)
+	if len(failures) > 0 {
+		return fmt.Errorf("deleting old imports: %w", failures[0])
 	}
+	_, err = c.cfg.DB.ExecContext(ctx, `DELETE FROM inventory_imports WHERE swept = 1
+		AND NOT EXISTS (SELECT 1 FROM inventory_rows WHERE import_id = inventory_imports.id)`)
 	return store.Wrap("deleting old imports", err)
 }
 
@@ -322,8 +387,10 @@ func (c *Catalog) sweep(ctx context.Context, id, revision int64) error {
 		err := store.Transact(ctx, c.cfg.DB, func(t *store.Tx) (err error) {
 			t.Change(`UPDATE catalog_revision SET revision = revision`) // so that deletions cannot deadlock
 			last, err = pageEnd(t, id, after)
+			if err != nil {
+				return err
+			}
 			switch {
-			case err != nil:
 			case last == "":
 				t.Change(`UPDATE inventory_imports SET swept = 1 WHERE id = $1 AND revision = $2`, id, revision)
 			case revision < 0:
@@ -331,11 +398,14 @@ func (c *Catalog) sweep(ctx context.Context, id, revision int64) error {
 			default:
 				deleteRows(t, page+revisionOfRow+` BETWEEN 1 AND $4`, id, after, last, revision-1)
 			}
-			return err
+			return nil
 		})
-		after = last
-		if err != nil || last == "" {
+		if err != nil {
 			return err
 		}
+		if last == "" {
+			return nil
+		}
+		after = last
 	}
 }

@@ -92,25 +92,35 @@ func position(file string, line int) string {
 // optionally "template", and the attributes. The sequence ends with the first error, which names the file and the line.
 func ReadCSV(r io.Reader, file string) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		records := csv.NewReader(r)
-		columns, err := readHeader(records, file)
-		lines := map[string]int{}
-		for err == nil {
-			var row Row
-			if row, err = readRow(records, columns, file); err != nil {
-				break
-			}
-			if first := lines[row.Device()]; first != 0 {
-				err = invalidRow(file, row.Line, "the device %s is also on line %d", row.Device(), first)
-			} else if lines[row.Device()] = row.Line; !yield(row, nil) {
-				return
-			}
-		}
+		err := yieldRows(csv.NewReader(r), file, yield)
 		if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
 			err = invalidRow(file, syntax.StartLine, "%v", syntax.Err)
 		}
-		if err != io.EOF {
+		if err != nil && err != io.EOF {
 			yield(Row{}, err)
+		}
+	}
+}
+
+// yieldRows yields the rows of an inventory until the first error, which it returns. That is io.EOF at the end of the
+// file. It returns nil if yield asks it to stop.
+func yieldRows(records *csv.Reader, file string, yield func(Row, error) bool) error {
+	columns, err := readHeader(records, file)
+	if err != nil {
+		return err
+	}
+	lines := map[string]int{}
+	for {
+		row, err := readRow(records, columns, file)
+		if err != nil {
+			return err
+		}
+		if first := lines[row.Device()]; first != 0 {
+			return invalidRow(file, row.Line, "the device %s is also on line %d", row.Device(), first)
+		}
+		lines[row.Device()] = row.Line
+		if !yield(row, nil) {
+			return nil
 		}
 	}
 }
@@ -146,7 +156,8 @@ func readRow(records *csv.Reader, columns []string, file string) (Row, error) {
 	row.Line, _ = records.FieldPos(0)
 	fixed := map[string]*string{"vendor": &row.Vendor, "serial": &row.Serial, "template": &row.Template}
 	for i, name := range columns {
-		if value := strings.TrimSpace(values[i]); fixed[name] != nil {
+		value := strings.TrimSpace(values[i])
+		if fixed[name] != nil {
 			*fixed[name] = value
 		} else {
 			row.Attributes[name] = value
@@ -163,10 +174,13 @@ func (c *Catalog) rows(ctx context.Context, where string, args ...any) ([]Row, e
 	rows, err := store.Collect(ctx, c.reads,
 		func(r *Row) []any { return []any{&r.Vendor, &r.Template, store.JSON(&r.Attributes)} },
 		`SELECT device, template, attributes FROM inventory WHERE `+where, args...)
+	if err != nil {
+		return nil, err
+	}
 	for i := range rows {
 		rows[i].Vendor, rows[i].Serial, _ = strings.Cut(rows[i].Vendor, "/")
 	}
-	return rows, err
+	return rows, nil
 }
 
 // Rows returns at most limit rows whose devices follow after, in the order of their devices.
@@ -177,10 +191,13 @@ func (c *Catalog) Rows(ctx context.Context, after string, limit int) ([]Row, err
 // Row returns the row of a device, which is named as VENDOR/SERIAL. The refusal has the code reason.NotInInventory.
 func (c *Catalog) Row(ctx context.Context, device string) (Row, error) {
 	rows, err := c.rows(ctx, `device = $1`, device)
-	if len(rows) == 0 {
-		return Row{}, cmp.Or[error](err, reason.New(reason.NotInInventory, "the inventory has no device %s", device))
+	if err != nil {
+		return Row{}, err
 	}
-	return rows[0], err
+	if len(rows) == 0 {
+		return Row{}, reason.New(reason.NotInInventory, "the inventory has no device %s", device)
+	}
+	return rows[0], nil
 }
 
 // A RowChange changes the row of one device, or adds it.

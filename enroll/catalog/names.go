@@ -50,7 +50,8 @@ func (c *Catalog) ClaimOf(req authority.Request, d *authority.Draft) Claim {
 	own, _ := c.cfg.CA().DeviceName(req.Vendor, req.Serial) // A system has none.
 	for _, host := range d.DNSNames {
 		// A name of one label can become the common name, where it would pass for a device that has the same.
-		if label, parent, _ := strings.Cut(host, "."); host != own {
+		if host != own {
+			label, parent, _ := strings.Cut(host, ".")
 			claim.names = append(claim.names, name{cmp.Or(parent, scopeCommonName), label})
 		}
 	}

@@ -43,7 +43,7 @@ func (c *Client) Enroll(
 	h := newHeader(time.Now())
 	h.GeneralInfo = []typeAndValue{{oidImplicitConfirm, asn1.NullRawValue}}
 	bodyType := bodyIR
-	body := any([]certReqMsg{*request})
+	var body any = []certReqMsg{*request}
 	for {
 		der, err := protect(h, bodyType, body, key, []*x509.Certificate{cert})
 		if err != nil {
@@ -57,8 +57,11 @@ func (c *Client) Enroll(
 			return nil, errors.New("the response does not match the request's transactionID and nonce")
 		}
 		issued, wait, err := readAnswer(m, newKey.Public())
-		if issued != nil || err != nil {
-			return issued, err
+		if err != nil {
+			return nil, err
+		}
+		if issued != nil {
+			return issued, nil
 		}
 		select {
 		case <-ctx.Done():
@@ -111,10 +114,10 @@ func (c *Client) exchange(ctx context.Context, der []byte) (*message, error) {
 		return nil, err
 	}
 	m, err := parseMessage(der)
-	if err == nil {
-		err = c.verify(m)
-	}
 	if err != nil {
+		return nil, invalidResponse(err)
+	}
+	if err := c.verify(m); err != nil {
 		return nil, invalidResponse(err)
 	}
 	return m, nil

@@ -67,7 +67,7 @@ func (s *server) general(ctx context.Context, m *message, client *enroll.Client)
 }
 
 // rootUpdate returns the replacement of a DER root certificate, or the newest replacement if the client names no root
-// (RFC 9483 section 4.3.2).
+// (RFC 9483 section 4.3.2). The result is empty if there is no replacement.
 func rootUpdate(updates []enroll.RootUpdate, root []byte) ([]byte, error) {
 	for _, u := range slices.Backward(updates) {
 		if root != nil && !slices.Equal(root, u.OldWithOld.Raw) {
@@ -104,7 +104,8 @@ func requestTemplate(ca *x509.Certificate, client *enroll.Client) ([]byte, error
 	return asn1.Marshal(certReqTemplate{template})
 }
 
-// crlUpdate returns the CRL of a distribution point, unless the client has it already (RFC 9483 section 4.3.4).
+// crlUpdate returns the CRL of a distribution point (RFC 9483 section 4.3.4). The result is empty if the client has
+// that CRL already.
 func (s *server) crlUpdate(ctx context.Context, der []byte) ([]byte, error) {
 	status, err := unmarshalOne[crlStatus](der, "CRLStatusListValue")
 	if err != nil {
@@ -120,8 +121,11 @@ func (s *server) crlUpdate(ctx context.Context, der []byte) ([]byte, error) {
 		return nil, err
 	}
 	list, err := x509.ParseRevocationList(der)
-	if err != nil || !list.ThisUpdate.After(status.ThisUpdate) {
+	if err != nil {
 		return nil, err
+	}
+	if !list.ThisUpdate.After(status.ThisUpdate) {
+		return nil, nil
 	}
 	return asn1.Marshal([]asn1.RawValue{{FullBytes: der}})
 }

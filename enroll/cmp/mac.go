@@ -179,8 +179,11 @@ func (s *server) verifyMAC(ctx context.Context, m *message, id string) (*enroll.
 	// The MAC is kept even if the credential is then refused, because the client may be unable to verify a signature.
 	return s.Issuer.AuthenticateCredential(ctx, id, func(secret string) bool {
 		key, err := scheme.deriveKey(secret)
+		if err != nil {
+			return false
+		}
 		mac := &macKey{m.header.ProtectionAlg, id, scheme.mac, key}
-		if err != nil || !hmac.Equal(mac.sum(protected), m.Protection.RightAlign()) {
+		if !hmac.Equal(mac.sum(protected), m.Protection.RightAlign()) {
 			return false
 		}
 		m.mac = mac

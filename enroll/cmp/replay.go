@@ -27,7 +27,8 @@ func (c *repeatCounter) admit(m *message) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == nil || len(c.current) >= maxRemembered {
-		c.current, c.former = map[[sha256.Size]byte]uint8{}, c.current
+		c.former = c.current
+		c.current = map[[sha256.Size]byte]uint8{}
 	}
 	seen := max(c.current[id], c.former[id])
 	c.current[id] = min(seen+1, maxRepeats)

@@ -128,15 +128,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m, status, err := readMessage(w, r)
 	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
 	defer cancel()
-	for err == nil && m.Body.Tag == bodyNested {
-		m, err = s.unwrap(ctx, m)
-	}
 	var rep *reply
-	if err == nil {
-		rep, err = s.answer(ctx, m)
-	}
 	if err != nil {
-		rep = &reply{bodyType: bodyError, body: errorContent{s.rejection(ctx, err)}}
+		rep = s.errorReply(ctx, err)
+	} else {
+		m, rep = s.unwrapAndAnswer(ctx, m)
 	}
 	der, err := s.encode(m, rep, key, chains)
 	if err != nil {
@@ -148,6 +144,26 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
 	w.Write(der)
+}
+
+// unwrapAndAnswer processes a message that may be nested. It returns the reply, and the message that the reply is for.
+func (s *server) unwrapAndAnswer(ctx context.Context, m *message) (*message, *reply) {
+	for m.Body.Tag == bodyNested {
+		var err error
+		if m, err = s.unwrap(ctx, m); err != nil {
+			return m, s.errorReply(ctx, err)
+		}
+	}
+	rep, err := s.answer(ctx, m)
+	if err != nil {
+		return m, s.errorReply(ctx, err)
+	}
+	return m, rep
+}
+
+// errorReply returns the error message that reports err.
+func (s *server) errorReply(ctx context.Context, err error) *reply {
+	return &reply{bodyType: bodyError, body: errorContent{s.rejection(ctx, err)}}
 }
 
 // cannotSign answers without a CMP message. The client should retry, because a CA's key may come back.
@@ -190,10 +206,10 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 		return nil, reason.New(reason.RequestUnsupported, "PKIBody type %d is not supported", m.Body.Tag)
 	}
 	cert, client, err := s.authenticate(ctx, m)
-	if err == nil {
-		err = s.repeats.admit(m)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := s.repeats.admit(m); err != nil {
 		return nil, err
 	}
 	switch m.Body.Tag {
@@ -375,10 +391,12 @@ func (s *server) revoke(ctx context.Context, m *message, client *enroll.Client) 
 	}
 	ctx = enroll.WithIssuerName(ctx, issuer)
 	issued, err := s.Issuer.Certificate(ctx, serial)
-	if errors.Is(err, enroll.ErrNotFound) || err == nil && !slices.Equal(issued.Certificate.RawIssuer, issuer) {
-		return reason.New(reason.CertificateNotIssued, "this CA has no certificate with that issuer and serial number")
-	} else if err != nil {
+	unknown := errors.Is(err, enroll.ErrNotFound)
+	if err != nil && !unknown {
 		return err
+	}
+	if unknown || !slices.Equal(issued.Certificate.RawIssuer, issuer) {
+		return reason.New(reason.CertificateNotIssued, "this CA has no certificate with that issuer and serial number")
 	}
 	return s.Issuer.Revoke(ctx, client, serial, int(crlReason))
 }

@@ -64,11 +64,11 @@ func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate
 	}
 	_, t.ImplicitConfirm = findType(m.header.GeneralInfo, oidImplicitConfirm)
 	asked, err := parseKeyRequest(m)
-	t.CertReqID = asked.id
-	var issued *enroll.Issued
-	if err == nil {
-		issued, err = s.issue(ctx, m, &asked, t, client)
+	t.CertReqID = asked.id // A refusal names the request too.
+	if err != nil {
+		return s.certReply(ctx, t, &asked, nil, err)
 	}
+	issued, err := s.issue(ctx, m, &asked, t, client)
 	return s.certReply(ctx, t, &asked, issued, err)
 }
 
@@ -210,9 +210,10 @@ func (s *server) poll(
 	var request keyRequest
 	if outcome == nil {
 		first, err := parseMessage(issued.Evidence)
-		if err == nil {
-			request, err = parseKeyRequest(first)
+		if err != nil {
+			return nil, fmt.Errorf("decoding the request of %s: %v", requestID(m), err)
 		}
+		request, err = parseKeyRequest(first)
 		if err != nil {
 			return nil, fmt.Errorf("decoding the request of %s: %v", requestID(m), err)
 		}

@@ -101,16 +101,18 @@ func serveCSRAttrs(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.
 
 func (s *server) serveEnroll(w http.ResponseWriter, r *http.Request) {
 	body, err := readBody(w, r)
+	if err != nil {
+		s.writeError(r.Context(), w, err)
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
 	defer cancel()
-	var cert *x509.Certificate
-	if err == nil {
-		cert, err = s.issue(ctx, r, body)
-	}
-	if err == nil {
-		err = writeCertificates(w, r, "application/pkcs7-mime; smime-type=certs-only", cert)
-	}
+	cert, err := s.issue(ctx, r, body)
 	if err != nil {
+		s.writeError(ctx, w, err)
+		return
+	}
+	if err := writeCertificates(w, r, "application/pkcs7-mime; smime-type=certs-only", cert); err != nil {
 		s.writeError(ctx, w, err)
 	}
 }

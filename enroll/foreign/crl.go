@@ -51,12 +51,15 @@ func (r *Registry) crls(ctx context.Context, where string, args ...any) ([]CRL, 
 		}
 	}, `SELECT ca, url, this_update, next_update, problem, digest, signer FROM foreign_crls WHERE `+where+
 		` ORDER BY fetch_at, url`, args...)
+	if err != nil {
+		return nil, err
+	}
 	for i, c := range list {
 		if c.NextUpdate.Unix() == 0 {
 			list[i].NextUpdate = time.Time{}
 		}
 	}
-	return list, err
+	return list, nil
 }
 
 // setCRLs makes the URLs that a CA follows agree with its registration, and makes them due.
@@ -92,20 +95,27 @@ func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certif
 		err := r.reads.QueryRowContext(ctx,
 			`SELECT COUNT(*), COUNT(CASE WHEN url = $2 THEN 1 END) FROM foreign_crls WHERE ca = $1`,
 			v.Name, url).Scan(&count, &known)
-		if err == nil && known == 0 && count >= maxCRLs {
-			err = reason.New(reason.ForeignCRLRefused,
-				"%s has %d CRLs, so the service cannot follow %s too; choose them with --crl", v.Name, count, url)
-		} else if err == nil && known == 0 {
-			_, err = r.cfg.DB.ExecContext(ctx,
-				`INSERT INTO foreign_crls (ca, url, signer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-				v.Name, url, parent.Raw)
-			// A client that disconnects must not make the fetch fail.
-			err = errors.Join(err, r.fetchDue(context.WithoutCancel(ctx), `ca = $2 AND url = $3`, v.Name, url))
-			added = true
-		}
 		if err != nil {
 			return false, err
 		}
+		if known > 0 {
+			continue
+		}
+		if count >= maxCRLs {
+			return false, reason.New(reason.ForeignCRLRefused,
+				"%s has %d CRLs, so the service cannot follow %s too; choose them with --crl", v.Name, count, url)
+		}
+		_, err = r.cfg.DB.ExecContext(ctx,
+			`INSERT INTO foreign_crls (ca, url, signer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+			v.Name, url, parent.Raw)
+		if err != nil {
+			return false, err
+		}
+		// A client that disconnects must not make the fetch fail.
+		if err := r.fetchDue(context.WithoutCancel(ctx), `ca = $2 AND url = $3`, v.Name, url); err != nil {
+			return false, err
+		}
+		added = true
 	}
 	return added, nil
 }
@@ -113,26 +123,36 @@ func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certif
 // Refresh fetches the CRLs that are due. Its error lists every CRL that is unreachable, refused or stale, also if it
 // was not due. Call it every few seconds.
 func (r *Registry) Refresh(ctx context.Context) error {
-	failure := r.fetchDue(ctx, `1 = 1`)
+	fetchErr := r.fetchDue(ctx, `1 = 1`) // Its failure must not hide the problems of the other CRLs.
 	failed, err := r.crls(ctx, `problem <> ''`)
-	for _, c := range failed {
-		err = errors.Join(err, fmt.Errorf("%s of %s: %s", c.URL, c.ca, c.Problem))
+	if err != nil {
+		return errors.Join(fetchErr, err)
 	}
-	return errors.Join(failure, err)
+	problems := []error{fetchErr}
+	for _, c := range failed {
+		problems = append(problems, fmt.Errorf("%s of %s: %s", c.URL, c.ca, c.Problem))
+	}
+	return errors.Join(problems...)
 }
 
 // fetchDue fetches the due CRLs that meet a condition. It returns only failures of the database.
 func (r *Registry) fetchDue(ctx context.Context, where string, args ...any) error {
 	due, err := r.crls(ctx, `fetch_at <= $1 AND `+where, append([]any{r.cfg.Now().UnixMilli()}, args...)...)
+	if err != nil {
+		return err
+	}
 	errs := make([]error, len(due))
 	slots := make(chan struct{}, maxFetches)
 	var wg sync.WaitGroup
 	for i, c := range due {
 		slots <- struct{}{}
-		wg.Go(func() { errs[i] = r.fetch(ctx, c); <-slots })
+		wg.Go(func() {
+			errs[i] = r.fetch(ctx, c)
+			<-slots
+		})
 	}
 	wg.Wait()
-	return errors.Join(append(errs, err)...)
+	return errors.Join(errs...)
 }
 
 // fetch fetches one CRL, unless another instance is doing so, and records the outcome.
@@ -142,8 +162,11 @@ func (r *Registry) fetch(ctx context.Context, c CRL) error {
 	claimed, err := store.Changed(r.cfg.DB.ExecContext(ctx,
 		`UPDATE foreign_crls SET fetch_at = $4`+row+` AND fetch_at <= $3`,
 		c.ca, c.URL, now.UnixMilli(), now.Add(retryInterval).UnixMilli()))
-	if !claimed {
+	if err != nil {
 		return err
+	}
+	if !claimed {
+		return nil
 	}
 	v, err := r.vendor(ctx, c.ca)
 	if err != nil {
@@ -153,15 +176,13 @@ func (r *Registry) fetch(ctx context.Context, c CRL) error {
 	if signer, err := x509.ParseCertificate(c.signer); err == nil {
 		signers = append(slices.Clip(signers), signer)
 	}
-	raw, problem := outbound.Get(ctx, r.http, c.URL, maxCRLSize)
-	var list *revocationList
-	if problem == nil {
-		list, problem = readCRL(raw, signers, c.ThisUpdate, now)
+	raw, err := outbound.Get(ctx, r.http, c.URL, maxCRLSize)
+	if err != nil {
+		return r.recordProblem(ctx, c, err)
 	}
-	if problem != nil {
-		_, err := r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET problem = $3`+row, c.ca, c.URL,
-			fmt.Sprintf("%.500s", strings.ToValidUTF8(problem.Error(), "?")))
-		return err
+	list, err := readCRL(raw, signers, c.ThisUpdate, now)
+	if err != nil {
+		return r.recordProblem(ctx, c, err)
 	}
 	digest := fmt.Sprintf("%x", ledger.Sum(raw))
 	if digest != c.digest {
@@ -181,6 +202,13 @@ func (r *Registry) fetch(ctx context.Context, c CRL) error {
 		`UPDATE foreign_crls SET this_update = $3, next_update = $4, digest = $5, problem = $6, fetch_at = $7`+
 			row+` AND this_update <= $3`, c.ca, c.URL, list.ThisUpdate.UnixMilli(), max(list.NextUpdate.UnixMilli(), 0),
 		digest, stale, next.UnixMilli())
+	return err
+}
+
+// recordProblem stores why a CRL could not be fetched or was refused. It returns only a failure of the database.
+func (r *Registry) recordProblem(ctx context.Context, c CRL, problem error) error {
+	_, err := r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET problem = $3 WHERE ca = $1 AND url = $2`, c.ca, c.URL,
+		fmt.Sprintf("%.500s", strings.ToValidUTF8(problem.Error(), "?")))
 	return err
 }
 
@@ -205,7 +233,8 @@ func readCRL(raw []byte, signers []*x509.Certificate, last, now time.Time) (*rev
 		return nil, reason.New(reason.ForeignCRLRefused, "its time %s is in the future or before that of the last CRL",
 			read.ThisUpdate.Format(time.RFC3339))
 	}
-	list, issuer := &revocationList{ThisUpdate: read.ThisUpdate, NextUpdate: read.NextUpdate}, keyID(read.Signer)
+	list := &revocationList{ThisUpdate: read.ThisUpdate, NextUpdate: read.NextUpdate}
+	issuer := keyID(read.Signer)
 	for _, e := range read.Entries {
 		switch {
 		case e.Serial.BitLen() > 512:

@@ -2,7 +2,6 @@ package foreign
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -63,28 +62,43 @@ func issued(parent, cert *x509.Certificate) bool {
 func (r *Registry) Admit(
 	ctx context.Context, operator ledger.OrgID, cert *x509.Certificate, sent []*x509.Certificate,
 ) (*Device, error) {
-	cas, refusal := r.current(ctx)
+	cas, err := r.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var refusal error
 	for _, v := range cas {
 		chain, err := v.verify(cert, sent[:min(len(sent), maxSent)], r.cfg.Now())
-		if chain == nil {
-			refusal = cmp.Or(refusal, err)
+		if err != nil {
+			if refusal == nil && !errors.Is(err, errOtherVendor) {
+				refusal = err
+			}
 			continue
 		}
 		d, err := v.identify(operator, chain)
 		if err != nil {
-			refusal = cmp.Or(refusal, err)
+			if refusal == nil {
+				refusal = err
+			}
 			continue
 		}
+
 		isAdmitted, isRevoked, err := r.evaluate(ctx, d)
-		if err == nil && isAdmitted && !isRevoked { // No other certificate may choose the CRLs, or their signers.
-			var added bool
-			if added, err = r.discover(ctx, v, chain); added && err == nil {
-				isAdmitted, isRevoked, err = r.evaluate(ctx, d)
+		if err != nil {
+			return nil, err
+		}
+		if isAdmitted && !isRevoked { // No other certificate may choose the CRLs, or their signers.
+			added, err := r.discover(ctx, v, chain)
+			if err != nil {
+				return nil, err
+			}
+			if added {
+				if isAdmitted, isRevoked, err = r.evaluate(ctx, d); err != nil {
+					return nil, err
+				}
 			}
 		}
 		switch {
-		case err != nil:
-			return nil, err
 		case isRevoked:
 			return nil, reason.New(reason.ClientRevoked, "a CRL of %s lists certificate %X or a CA above it",
 				v.Name, cert.SerialNumber)
@@ -108,8 +122,10 @@ func (r *Registry) evaluate(ctx context.Context, d *Device) (isAdmitted, isRevok
 	return isAdmitted, isRevoked, err
 }
 
-// verify returns the chain from a certificate to one of the vendor's. Both results are nil if no certificate of the
-// vendor has the name of its issuer.
+var errOtherVendor = errors.New("the certificate is from another vendor")
+
+// verify returns the chain from a certificate to one of the vendor's. It returns errOtherVendor if no certificate of
+// the vendor has the name of its issuer.
 func (v *vendor) verify(cert *x509.Certificate, sent []*x509.Certificate, now time.Time) ([]*x509.Certificate, error) {
 	// The search goes down from the registered certificates, so a stranger cannot choose the keys that verify
 	// signatures.
@@ -127,7 +143,7 @@ func (v *vendor) verify(cert *x509.Certificate, sent []*x509.Certificate, now ti
 	if !slices.ContainsFunc(known, func(c *x509.Certificate) bool {
 		return bytes.Equal(c.RawSubject, cert.RawIssuer)
 	}) {
-		return nil, nil
+		return nil, errOtherVendor
 	}
 	leaf := *cert
 	// identify reads them. crypto/x509 does not know the names of TPMs and of RFC 4108.
@@ -165,15 +181,16 @@ func (v *vendor) identify(operator ledger.OrgID, chain []*x509.Certificate) (*De
 	cert := chain[0]
 	anchor := chain[len(chain)-1]
 	parsed, err := profile.ParseIssued(cert.Raw)
-	var serial string
-	if err == nil {
-		serial, err = v.identifier.Serial(parsed, ledger.Sum(chain[1].RawSubjectPublicKeyInfo))
-	}
-	if err == nil && !profile.ValidIssuedSerial(serial) {
-		err = fmt.Errorf("the subject %q has no serial; register the CA with another --device-id", cert.Subject)
-	}
 	if err != nil {
 		return nil, reason.New(reason.ForeignChainRefused, "%v", err)
+	}
+	serial, err := v.identifier.Serial(parsed, ledger.Sum(chain[1].RawSubjectPublicKeyInfo))
+	if err != nil {
+		return nil, reason.New(reason.ForeignChainRefused, "%v", err)
+	}
+	if !profile.ValidIssuedSerial(serial) {
+		return nil, reason.New(reason.ForeignChainRefused,
+			"the subject %q has no serial; register the CA with another --device-id", cert.Subject)
 	}
 	alias := serial
 	if v.identifier.Source == ledger.FromSerialNumber {

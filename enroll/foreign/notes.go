@@ -1,10 +1,8 @@
 package foreign
 
 import (
-	"cmp"
 	"context"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"io"
 	"math/big"
@@ -88,7 +86,8 @@ func ReadNote(r io.Reader, file string) (entries []string, err error) {
 		if m := noteKey.FindStringSubmatch(entry); m != nil {
 			entry = strings.ReplaceAll(m[1], ":", "")
 		}
-		if line, _ := lines.FieldPos(0); !profile.ValidIssuedSerial(entry) {
+		if !profile.ValidIssuedSerial(entry) {
+			line, _ := lines.FieldPos(0)
 			return nil, refused("%s:%d: %.80q is neither a serial nor a key hash", file, line, entry)
 		}
 		entries = append(entries, entry)
@@ -125,10 +124,14 @@ func (r *Registry) Import(ctx context.Context, p Part) (int64, error) {
 			t.Change(`INSERT INTO foreign_notes (id, ca, name, state, touched) VALUES ($1, $2, $3, 'open', $4)`,
 				p.Import, p.CA, p.Name, now)
 		}
-		if !t.Change(`UPDATE foreign_notes SET touched = $4 WHERE id = $1 AND ca = $2 AND name = $3 AND state = 'open'`,
-			p.Import, p.CA, p.Name, now) {
-			return cmp.Or(t.Err(), refused("the import of %s has ended or was idle for too long; start it again",
-				p.Name))
+		open, err := t.Exec(
+			`UPDATE foreign_notes SET touched = $4 WHERE id = $1 AND ca = $2 AND name = $3 AND state = 'open'`,
+			p.Import, p.CA, p.Name, now)
+		if err != nil {
+			return err
+		}
+		if open == 0 {
+			return refused("the import of %s has ended or was idle for too long; start it again", p.Name)
 		}
 		for _, entry := range p.Entries {
 			if !profile.ValidIssuedSerial(entry) {
@@ -139,8 +142,11 @@ func (r *Registry) Import(ctx context.Context, p Part) (int64, error) {
 		}
 		return nil
 	}
-	if err := store.Transact(ctx, r.cfg.DB, stage); err != nil || !p.Last {
-		return p.Import, store.Wrap("storing the delivery notes", err)
+	if err := store.Transact(ctx, r.cfg.DB, stage); err != nil {
+		return p.Import, fmt.Errorf("storing the delivery notes: %w", err)
+	}
+	if !p.Last {
+		return p.Import, nil
 	}
 	return p.Import, r.change(ctx, p.CA, p.Revoke, func(t *store.Tx) error {
 		t.Change(discardNote, p.CA, p.Name)
@@ -177,13 +183,19 @@ func (r *Registry) Notes(ctx context.Context, after string, limit int) ([]Note, 
 
 // Sweep deletes discarded notes and abandoned imports. Call it regularly.
 func (r *Registry) Sweep(ctx context.Context) error {
-	_, abandoned := r.cfg.DB.ExecContext(ctx,
+	_, err := r.cfg.DB.ExecContext(ctx,
 		`UPDATE foreign_notes SET state = 'discarded' WHERE state = 'open' AND touched < $1`,
 		r.cfg.Now().Add(-importLease).UnixMilli())
-	entries := store.NewWriter(r.cfg.DB).Drain(ctx,
+	if err != nil {
+		return err
+	}
+	err = store.NewWriter(r.cfg.DB).Drain(ctx,
 		`DELETE FROM foreign_entries WHERE (entry, note) IN (SELECT entry, note
 		FROM foreign_notes CROSS JOIN foreign_entries WHERE state = 'discarded' AND note = id LIMIT 2000)`)
-	_, notes := r.cfg.DB.ExecContext(ctx, `DELETE FROM foreign_notes WHERE state = 'discarded'
+	if err != nil {
+		return err
+	}
+	_, err = r.cfg.DB.ExecContext(ctx, `DELETE FROM foreign_notes WHERE state = 'discarded'
 		AND NOT EXISTS (SELECT 1 FROM foreign_entries WHERE note = id)`)
-	return errors.Join(abandoned, entries, notes)
+	return err
 }

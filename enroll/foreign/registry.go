@@ -106,7 +106,8 @@ func refused(format string, args ...any) error {
 
 // parse checks the form of a registration.
 func parse(ca CA) (v *vendor, err error) {
-	ca.Identifier, ca.Profile = cmp.Or(ca.Identifier, "names"), cmp.Or(ca.Profile, string(authority.IoT))
+	ca.Identifier = cmp.Or(ca.Identifier, "names")
+	ca.Profile = cmp.Or(ca.Profile, string(authority.IoT))
 	v = &vendor{CA: ca, roots: x509.NewCertPool()}
 	switch {
 	case !ledger.ValidForeignName(ca.Name):
@@ -182,10 +183,13 @@ func (r *Registry) current(ctx context.Context) ([]*vendor, error) {
 
 func (r *Registry) vendor(ctx context.Context, name string) (*vendor, error) {
 	cas, err := r.current(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if i := slices.IndexFunc(cas, func(v *vendor) bool { return v.Name == name }); i >= 0 {
 		return cas[i], nil
 	}
-	return nil, cmp.Or(err, unknown(name))
+	return nil, unknown(name)
 }
 
 func unknown(name string) error { return refused("there is no foreign CA %.80q", name) }
@@ -195,16 +199,23 @@ func unknown(name string) error { return refused("there is no foreign CA %.80q",
 func (r *Registry) change(ctx context.Context, ca string, revoke bool, apply func(*store.Tx) error) error {
 	return store.Transact(ctx, r.cfg.DB, func(t *store.Tx) error {
 		t.Change(`UPDATE foreign_revision SET revision = revision + 1`)
-		if err := apply(t); err != nil {
-			return cmp.Or(t.Err(), err)
+		refusal := apply(t)
+		if err := t.Err(); err != nil {
+			return err // It comes first, because apply may have taken a failed statement for a missing row.
+		}
+		if refusal != nil {
+			return refusal
 		}
 		n, err := t.Exec(
 			`UPDATE foreign_devices AS d SET check_at = 0 WHERE ca = $1 AND ended = 0 AND check_at > 0 AND NOT `+
 				admitted, ca)
+		if err != nil {
+			return err
+		}
 		if n > 0 && !revoke {
 			return refused("%s would no longer admit %d of its enrolled devices; add --revoke to revoke them", ca, n)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -269,6 +280,9 @@ func (r *Registry) Remove(ctx context.Context, name string, revoke bool) error {
 // List returns the CAs whose names follow after, in the order of their names and without their numbers of devices.
 func (r *Registry) List(ctx context.Context, after string) (list []Status, err error) {
 	cas, err := r.current(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, v := range cas {
 		if v.Name <= after {
 			continue
@@ -287,15 +301,18 @@ func (r *Registry) List(ctx context.Context, after string) (list []Status, err e
 		}
 		list = append(list, s)
 	}
-	return list, err
+	return list, nil
 }
 
 // Status describes one CA.
 func (r *Registry) Status(ctx context.Context, name string) (Status, error) {
 	list, err := r.List(ctx, "")
+	if err != nil {
+		return Status{}, err
+	}
 	i := slices.IndexFunc(list, func(s Status) bool { return s.Name == name })
 	if i < 0 {
-		return Status{}, cmp.Or(err, unknown(name))
+		return Status{}, unknown(name)
 	}
 	err = r.reads.QueryRowContext(ctx, `SELECT COUNT(*) FROM foreign_devices WHERE ca = $1 AND ended = 0`,
 		name).Scan(&list[i].Devices)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"math/rand/v2"
 	"time"
@@ -94,28 +95,39 @@ func Import(ctx context.Context, to Importer, items iter.Seq2[Item, error], opts
 	send := func(part Part) error {
 		part.Import = p.Import
 		next, err := to.Advance(ctx, part)
-		if err == nil {
-			next.Unattached = append(p.Unattached, next.Unattached...)
-			next.Warnings = append(p.Warnings, next.Warnings...)
-			p = next
+		if err != nil {
+			return err
 		}
-		return err
+		next.Unattached = append(p.Unattached, next.Unattached...)
+		next.Warnings = append(p.Warnings, next.Warnings...)
+		p = next
+		return nil
 	}
-	if err = sendItems(items, send); err != nil || opts.DryRun {
+	discard := func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
 		defer cancel()
 		if p.Import != 0 {
 			_, _ = to.Advance(ctx, Part{Import: p.Import, Discard: true}) // If this fails, the lease ends the import.
 		}
+	}
+
+	if err := sendItems(items, send); err != nil {
+		discard()
 		return p, err
 	}
-	for err == nil && !p.Done {
+	if opts.DryRun {
+		discard()
+		return p, nil
+	}
+	for !p.Done {
 		if opts.Storing != nil {
 			opts.Storing(p)
 		}
-		err = send(Part{Finish: true})
+		if err := send(Part{Finish: true}); err != nil {
+			return p, err
+		}
 	}
-	return p, err
+	return p, nil
 }
 
 func sendItems(items iter.Seq2[Item, error], send func(Part) error) error {
@@ -137,7 +149,7 @@ func sendItems(items iter.Seq2[Item, error], send func(Part) error) error {
 			size = 0
 		}
 		page = append(page, item)
-		size = size + len(encoded)
+		size += len(encoded)
 	}
 	return send(Part{Items: page})
 }
@@ -154,21 +166,34 @@ func (s *Store) Advance(ctx context.Context, part Part) (p Progress, err error) 
 		p.Import = 1 + rand.Int64N(1<<52) // JSON readers keep such a number exactly.
 		_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO imports (id, state, touched) VALUES ($1, 'open', $2)`,
 			p.Import, s.cfg.Now().UnixMilli())
+		if err != nil {
+			return p, err
+		}
 	}
-	if err == nil && len(part.Items) > 0 {
-		err = s.stage(ctx, &p, part.Items)
+	if len(part.Items) > 0 {
+		if err := s.stage(ctx, &p, part.Items); err != nil {
+			if _, refused := reason.CodeOf(err); refused || part.Discard {
+				_ = s.end(ctx, p.Import, "discarded") // If this fails, the lease ends the import.
+			}
+			return p, err
+		}
 	}
-	if _, refused := reason.CodeOf(err); refused || part.Discard {
-		return p, cmp.Or(err, s.end(ctx, p.Import, "discarded"))
+	if part.Discard {
+		return p, s.end(ctx, p.Import, "discarded")
 	}
-	if err != nil || !part.Finish {
+	if !part.Finish {
+		return p, nil
+	}
+
+	if err := s.end(ctx, p.Import, "committed"); err != nil {
 		return p, err
 	}
-	err = s.end(ctx, p.Import, "committed")
-	for i := 0; i < pagesPerStep && err == nil && !p.Done; i++ {
-		err = s.storePage(ctx, &p)
+	for i := 0; i < pagesPerStep && !p.Done; i++ {
+		if err := s.storePage(ctx, &p); err != nil {
+			return p, err
+		}
 	}
-	return p, err
+	return p, nil
 }
 
 // end moves an open import to another state.
@@ -191,29 +216,47 @@ func (s *Store) Sweep(ctx context.Context) error {
 	imports, err := store.Collect(ctx, s.reads, func(r *row) []any {
 		return []any{&r.id, &r.state, store.Millis(&r.touched)}
 	}, `SELECT id, state, touched FROM imports`)
+	if err != nil {
+		return fmt.Errorf("finishing old imports: %w", err)
+	}
 	for _, i := range imports {
 		switch idle := now.Sub(i.touched); {
-		case err != nil:
 		case i.state == "open" && idle > openLease:
 			err = s.end(ctx, i.id, "discarded")
 		case i.state == "committed" && idle > committedLease:
-			for p := (Progress{Import: i.id}); err == nil && !p.Done; {
-				err = s.storePage(ctx, &p)
-			}
+			err = s.storeRest(ctx, i.id)
 		case i.state == "discarded", i.state == "done" && idle > openLease:
 			err = s.delete(ctx, i.id)
 		}
+		if err != nil {
+			return fmt.Errorf("finishing old imports: %w", err)
+		}
 	}
-	return store.Wrap("finishing old imports", err)
+	return nil
 }
 
-func (s *Store) delete(ctx context.Context, id int64) (err error) {
-	for more := true; more && err == nil; {
-		more, err = store.Changed(s.cfg.DB.ExecContext(ctx, `DELETE FROM import_items WHERE import_id = $1
+// storeRest stores all that is left of a committed import.
+func (s *Store) storeRest(ctx context.Context, id int64) error {
+	p := Progress{Import: id}
+	for !p.Done {
+		if err := s.storePage(ctx, &p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) delete(ctx context.Context, id int64) error {
+	for {
+		deleted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `DELETE FROM import_items WHERE import_id = $1
 			AND place IN (SELECT place FROM import_items WHERE import_id = $1 ORDER BY place LIMIT $2)`, id, pageRows))
+		if err != nil {
+			return err
+		}
+		if !deleted {
+			break
+		}
 	}
-	if err == nil {
-		_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM imports WHERE id = $1`, id)
-	}
+	_, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM imports WHERE id = $1`, id)
 	return err
 }

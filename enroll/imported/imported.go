@@ -111,7 +111,8 @@ func records(ctx context.Context, q store.Querier, from, where string, args ...a
 			return nil, fmt.Errorf("reading an imported certificate: %w", err)
 		}
 		if r.revocation.reason >= 0 {
-			r.revocation.issuer, r.revocation.serial = r.Issuer, r.Certificate.SerialNumber.Text(16)
+			r.revocation.issuer = r.Issuer
+			r.revocation.serial = r.Certificate.SerialNumber.Text(16)
 			r.Revocation = new(r.revocation.export())
 		}
 		found[i] = &r.Record
@@ -130,8 +131,11 @@ func (s *Store) Status(ctx context.Context, issuer string, serial *big.Int) (kno
 			AND not_after > $3
 		ORDER BY 2 DESC`,
 		r.issuer, r.serial, s.cfg.Now().UnixMilli()), &r.since, &r.reason, &r.invalidSince)
+	if err != nil {
+		return false, nil, store.Wrap("reading an imported status", err)
+	}
 	if !known || r.reason < 0 {
-		return known, nil, store.Wrap("reading an imported status", err)
+		return known, nil, nil
 	}
 	return true, new(r.export()), nil
 }

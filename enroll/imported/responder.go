@@ -155,9 +155,11 @@ func (s *source) Freshness(context.Context) (ocsp.Freshness, error) {
 
 func (s *source) Status(ctx context.Context, id ocsp.CertID) (ocsp.CertStatus, error) {
 	own, err := ocsp.NewCertID(id.Hash, s.certificate, s.cfg.CA.Raw)
-	if err != nil || !bytes.Equal(own.IssuerNameHash, id.IssuerNameHash) ||
-		!bytes.Equal(own.IssuerKeyHash, id.IssuerKeyHash) {
+	if err != nil {
 		return ocsp.CertStatus{}, err
+	}
+	if !bytes.Equal(own.IssuerNameHash, id.IssuerNameHash) || !bytes.Equal(own.IssuerKeyHash, id.IssuerKeyHash) {
+		return ocsp.CertStatus{}, nil
 	}
 	serial := new(big.Int).SetBytes(id.Serial)
 	if len(id.Serial) > 0 && id.Serial[0] >= 0x80 { // It is negative, in two's complement.
@@ -179,8 +181,11 @@ func (s *source) Status(ctx context.Context, id ocsp.CertID) (ocsp.CertStatus, e
 // CRLs with a status in advance, which only the ledger has.
 func (s *source) goodUnlessListed(serial *big.Int) (ocsp.CertStatus, error) {
 	listed, err := s.cfg.Status(serial)
-	if err != nil || listed.Known {
-		return listed, err
+	if err != nil {
+		return ocsp.CertStatus{}, err
+	}
+	if listed.Known {
+		return listed, nil
 	}
 	return ocsp.CertStatus{Known: true, State: ocsp.Good}, nil
 }

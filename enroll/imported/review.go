@@ -55,8 +55,11 @@ func (s *Store) review(ctx context.Context, c *checkedItem, f *Findings) error {
 		}
 	}
 	earlier, err := s.credentialOf(ctx, c)
-	if err != nil || refusal == nil && earlier == "" {
+	if err != nil {
 		return err
+	}
+	if refusal == nil && earlier == "" {
+		return nil
 	}
 	c.Certificate = &Certificate{DER: c.Certificate.DER, Account: c.Certificate.Account}
 	if refusal != nil {
@@ -74,8 +77,11 @@ func (s *Store) review(ctx context.Context, c *checkedItem, f *Findings) error {
 func (s *Store) credentialOf(ctx context.Context, c *checkedItem) (string, error) {
 	found, err := records(ctx, s.reads, `imported_certificates c`, `c.serial = $1 AND c.issuer = $2`,
 		c.serial, c.issuer)
-	if len(found) == 0 {
+	if err != nil {
 		return "", err
+	}
+	if len(found) == 0 {
+		return "", nil
 	}
 	return found[0].Credential, nil
 }

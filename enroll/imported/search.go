@@ -99,7 +99,7 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 	chosen := index == "t"
 	equal := func(column, value, partial string) {
 		if chosen {
-			column = column + ` || ''`
+			column += ` || ''`
 			partial = ""
 		}
 		w.AndIf(column+` = ?`+partial, value)

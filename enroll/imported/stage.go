@@ -2,7 +2,6 @@ package imported
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/x509"
 	"database/sql"
@@ -63,8 +62,11 @@ func (s *Store) stage(ctx context.Context, p *Progress, items []Item) error {
 	return s.reads.Transact(ctx, func(t *store.Tx) error {
 		open, err := t.Row(`UPDATE imports SET touched = $2 WHERE id = $1 AND state = 'open' RETURNING staged`,
 			[]any{p.Import, s.cfg.Now().UnixMilli()}, &p.Staged)
+		if err != nil {
+			return err
+		}
 		if !open {
-			return cmp.Or(err, ended())
+			return ended()
 		}
 		for _, c := range checked {
 			if err := c.stage(t, p); err != nil {
@@ -77,15 +79,20 @@ func (s *Store) stage(ctx context.Context, p *Progress, items []Item) error {
 }
 
 // checkCredential refuses a certificate whose credential does not exist. known has the ids that were found before.
-func (s *Store) checkCredential(ctx context.Context, c checkedItem, known map[string]bool) (err error) {
+func (s *Store) checkCredential(ctx context.Context, c checkedItem, known map[string]bool) error {
 	id := c.Certificate.Credential
-	if !known[id] {
-		known[id], err = store.Found(
-			s.reads.QueryRowContext(ctx, `SELECT 1 FROM enroll_credentials WHERE id = $1`, id), new(int))
+	if known[id] {
+		return nil
 	}
-	if !known[id] {
-		return cmp.Or(err, refuse(c.Source, "there is no credential %.64q", id))
+	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT 1 FROM enroll_credentials WHERE id = $1`, id),
+		new(int))
+	if err != nil {
+		return err
 	}
+	if !found {
+		return refuse(c.Source, "there is no credential %.64q", id)
+	}
+	known[id] = true
 	return nil
 }
 
@@ -95,22 +102,28 @@ func checkItem(item Item, chains [][]*x509.Certificate) (c checkedItem, err erro
 	switch {
 	case item.Certificate != nil && item.Revocation == nil && item.CRLNumber == nil:
 		c.issuer, c.cert, err = item.Certificate.check(chains)
+		if err != nil {
+			return c, err
+		}
 		if c.cert != nil {
 			c.serial = c.cert.SerialNumber.Text(16)
 		}
-		return c, err
+		return c, nil
 	case item.Certificate == nil && item.Revocation != nil && item.CRLNumber == nil:
 		c.Revocation = new(*item.Revocation)
-		c.issuer, err = item.Revocation.Issuer, c.Revocation.normalize()
+		c.issuer = item.Revocation.Issuer
 	case item.Certificate == nil && item.Revocation == nil && item.CRLNumber != nil:
-		c.issuer, err = item.CRLNumber.Issuer, item.CRLNumber.check()
+		c.issuer = item.CRLNumber.Issuer
 	default:
 		return c, errors.New("an item must be one certificate, one revocation or one CRL number")
 	}
 	if !slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return IssuerKey(chain[0]) == c.issuer }) {
 		return c, fmt.Errorf("none of the service's issuers has the key %.64q", c.issuer)
 	}
-	return c, err
+	if c.Revocation != nil {
+		return c, c.Revocation.normalize()
+	}
+	return c, c.CRLNumber.check()
 }
 
 // check returns the certificate's issuer and its parsed form, or neither for a certificate of the chains.
@@ -182,10 +195,14 @@ func (c checkedItem) stage(t *store.Tx, p *Progress) error {
 	var der []byte
 	rest.Source = ""
 	if c.Certificate != nil {
-		if known, err := c.known(t); known || err != nil {
+		known, err := c.known(t)
+		if err != nil {
 			return err
 		}
-		place = place + certificatePlaces
+		if known {
+			return nil
+		}
+		place += certificatePlaces
 		der = c.Certificate.DER
 		rest.Certificate = &Certificate{Credential: c.Certificate.Credential, Account: c.Certificate.Account}
 	}
@@ -199,7 +216,10 @@ func (c checkedItem) stage(t *store.Tx, p *Progress) error {
 	var first []byte
 	_, err := t.Row(`SELECT certificate FROM import_items WHERE import_id = $1 AND serial = $2 AND issuer = $3`,
 		[]any{p.Import, c.serial, c.issuer}, &first)
-	return cmp.Or(err, c.checkSame(first))
+	if err != nil {
+		return err
+	}
+	return c.checkSame(first)
 }
 
 // known reports whether the database has a certificate as the item describes it, or the service has issued it.
@@ -210,8 +230,11 @@ func (c checkedItem) known(t *store.Tx) (bool, error) {
 		WHERE serial = $1 AND issuer = $2
 		UNION ALL SELECT certificate, NULL, NULL FROM enroll_requests WHERE serial = $1`,
 		[]any{c.serial, c.issuer}, &der, &credential, &account)
-	if !found {
+	if err != nil {
 		return false, err
+	}
+	if !found {
+		return false, nil
 	}
 	keeps := func(stored sql.NullString, id string) bool { return !stored.Valid || id == "" || id == stored.String }
 	return keeps(credential, c.Certificate.Credential) && keeps(account, c.Certificate.Account), c.checkSame(der)

@@ -1,7 +1,6 @@
 package imported
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -29,8 +28,11 @@ func (s *Store) storePage(ctx context.Context, p *Progress) error {
 		committed, err := t.Row(`SELECT staged, stored, certificates, attached, revocations FROM imports
 			WHERE id = $1 AND state IN ('committed', 'done')`, []any{p.Import},
 			&next.Staged, &next.Stored, &next.Certificates, &next.Attached, &next.Revocations)
+		if err != nil {
+			return err
+		}
 		if !committed {
-			return cmp.Or(err, ended())
+			return ended()
 		}
 		items, err := store.Collect(ctx, t, func(i *stagedItem) []any {
 			return []any{&i.place, &i.issuer, &i.der, store.JSON(&i.Item)}
@@ -54,10 +56,11 @@ func (s *Store) storePage(ctx context.Context, p *Progress) error {
 			p.Import, state, now.UnixMilli(), next.Stored, next.Certificates, next.Attached, next.Revocations)
 		return nil
 	})
-	if err == nil {
-		*p = next
+	if err != nil {
+		return err
 	}
-	return err
+	*p = next
+	return nil
 }
 
 func storeItems(t *store.Tx, items []stagedItem, p *Progress, now time.Time) {
@@ -165,8 +168,11 @@ func (s *Store) Purge(ctx context.Context, before time.Time) error {
 	for {
 		expired, err := records(ctx, s.reads, `imported_certificates c`,
 			`c.not_after < $1 ORDER BY c.not_after LIMIT $2`, before.UnixMilli(), pageRows)
-		if err != nil || len(expired) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(expired) == 0 {
+			return nil
 		}
 		err = s.reads.Transact(ctx, func(t *store.Tx) error {
 			lock(t)

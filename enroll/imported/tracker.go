@@ -70,10 +70,12 @@ func (t *Tracker) refresh() {
 	if t.err != nil && now.Sub(t.failed).Abs() < failurePause {
 		return
 	}
-	if t.err = t.load(); t.err != nil {
-		t.err, t.failed = fmt.Errorf("reading the imported revocations: %w", t.err), t.store.cfg.Now()
+	if err := t.load(); err != nil {
+		t.err = fmt.Errorf("reading the imported revocations: %w", err)
+		t.failed = t.store.cfg.Now()
 		return
 	}
+	t.err = nil
 	t.read = now
 }
 
@@ -88,8 +90,11 @@ func (t *Tracker) load() error {
 	err := t.store.reads.QueryRowContext(ctx, `SELECT revision, (SELECT accepted FROM audit_state),
 		COALESCE((SELECT number FROM imported_crls WHERE issuer = $1), '') FROM imported_revision`,
 		t.issuer).Scan(&revision, &accepted, &last)
-	if err != nil || revision == t.revision && accepted == t.accepted {
+	if err != nil {
 		return err
+	}
+	if revision == t.revision && accepted == t.accepted {
+		return nil
 	}
 	entries, err := t.entries()
 	if err != nil {
@@ -113,6 +118,9 @@ func (t *Tracker) entries() (entries []crl.Entry, _ error) {
 		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 		rows, err := t.store.revocations(ctx, t.issuer, after, pageRows)
 		cancel()
+		if err != nil {
+			return nil, err
+		}
 		for _, row := range rows {
 			r := row.export()
 			e := crl.Entry{Since: r.Time, Reason: r.Reason, InvalidSince: r.InvalidSince}
@@ -126,8 +134,8 @@ func (t *Tracker) entries() (entries []crl.Entry, _ error) {
 			entries = append(entries, e)
 			after = row.serial
 		}
-		if err != nil || len(rows) < pageRows {
-			return entries, err
+		if len(rows) < pageRows {
+			return entries, nil
 		}
 	}
 }

@@ -99,21 +99,32 @@ func (k *Keyring) load(ctx context.Context, now time.Time) ([]RA, error) {
 	}
 	ras := make([]RA, len(rows))
 	for i, r := range rows {
-		der, err := k.cfg.Secrets.Decrypt(keyColumn, r.serial, r.key)
-		if err == nil {
-			ras[i].Key, err = x509.ParsePKCS1PrivateKey(der)
-		}
-		if err == nil {
-			ras[i].Certificate, err = x509.ParseCertificate(r.cert)
-		}
-		if err == nil && !ras[i].Key.PublicKey.Equal(ras[i].Certificate.PublicKey) {
-			err = errors.New("its certificate is for another key")
-		}
+		ras[i], err = k.decode(r.serial, r.cert, r.key)
 		if err != nil {
 			return nil, fmt.Errorf("reading the SCEP RA %s: %w", r.serial, err)
 		}
 	}
 	return ras, nil
+}
+
+// decode returns the RA of a row of scep_authorities.
+func (k *Keyring) decode(serial string, certificate, encryptedKey []byte) (RA, error) {
+	der, err := k.cfg.Secrets.Decrypt(keyColumn, serial, encryptedKey)
+	if err != nil {
+		return RA{}, err
+	}
+	key, err := x509.ParsePKCS1PrivateKey(der)
+	if err != nil {
+		return RA{}, err
+	}
+	cert, err := x509.ParseCertificate(certificate)
+	if err != nil {
+		return RA{}, err
+	}
+	if !key.PublicKey.Equal(cert.PublicKey) {
+		return RA{}, errors.New("its certificate is for another key")
+	}
+	return RA{Certificate: cert, Key: key}, nil
 }
 
 // create stores a new RA and deletes those that have expired. The caller must hold k.mu.

@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"errors"
 	"math/big"
 
 	"github.com/smallstep/pkcs7"
@@ -61,13 +60,22 @@ func parseMessage(der []byte) (*message, error) {
 	if err := signed.Verify(); err != nil {
 		return nil, reason.New(reason.ClientUnauthenticated, "the signature of the message is invalid: %v", err)
 	}
-	if errors.Join(signed.UnmarshalSignedAttribute(oidMessageType, &m.messageType),
-		signed.UnmarshalSignedAttribute(oidTransactionID, &m.transactionID),
-		signed.UnmarshalSignedAttribute(oidSenderNonce, &m.nonce)) != nil {
+	if err := m.readAttributes(signed); err != nil {
 		return nil, reason.New(reason.RequestMalformed,
 			"the message needs a messageType, a transactionID and a senderNonce")
 	}
 	return m, nil
+}
+
+// readAttributes reads the signed attributes that every message must have (RFC 8894 section 3.2.1).
+func (m *message) readAttributes(signed *pkcs7.PKCS7) error {
+	if err := signed.UnmarshalSignedAttribute(oidMessageType, &m.messageType); err != nil {
+		return err
+	}
+	if err := signed.UnmarshalSignedAttribute(oidTransactionID, &m.transactionID); err != nil {
+		return err
+	}
+	return signed.UnmarshalSignedAttribute(oidSenderNonce, &m.nonce)
 }
 
 func (m *message) selfIssued() bool { return bytes.Equal(m.signer.RawIssuer, m.signer.RawSubject) }
@@ -76,7 +84,10 @@ func (m *message) selfIssued() bool { return bytes.Equal(m.signer.RawIssuer, m.s
 // does not say why it fails, so that no caller can reveal that. Bad RSA padding continues with a random key.
 func (m *message) decrypt(ra RA) (csr *x509.CertificateRequest, challenge string, ok bool) {
 	request, err := smallscep.ParsePKIMessage(m.der)
-	if err != nil || request.DecryptPKIEnvelope(ra.Certificate, ra.Key) != nil {
+	if err != nil {
+		return nil, "", false
+	}
+	if err := request.DecryptPKIEnvelope(ra.Certificate, ra.Key); err != nil {
 		return nil, "", false
 	}
 	return request.CSR, request.ChallengePassword, true

@@ -79,24 +79,7 @@ func NewHandler(cfg Config) (http.Handler, error) {
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
 	defer cancel()
-	var contentType string
-	var body []byte
-	var err error
-	switch r.URL.Query().Get("operation") {
-	case "GetCACaps":
-		contentType = "text/plain"
-		body = []byte(capabilities)
-	case "GetCACert":
-		contentType, body, err = s.caCertificates(ctx, r.UserAgent())
-	case "PKIOperation":
-		contentType = "application/x-pki-message"
-		if body, err = readMessage(w, r); err == nil {
-			body, err = s.answer(ctx, body)
-		}
-	default:
-		err = reason.New(reason.RequestUnsupported,
-			"the parameter operation must be GetCACaps, GetCACert or PKIOperation")
-	}
+	contentType, body, err := s.dispatch(ctx, w, r)
 	w.Header().Set("Cache-Control", "no-store")
 	if err != nil {
 		code, text := enroll.Explain(ctx, s.Logger, err)
@@ -107,6 +90,27 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.Write(body)
+}
+
+// dispatch runs the operation that a request names, and returns the content of the response.
+func (s *server) dispatch(
+	ctx context.Context, w http.ResponseWriter, r *http.Request,
+) (contentType string, body []byte, _ error) {
+	switch r.URL.Query().Get("operation") {
+	case "GetCACaps":
+		return "text/plain", []byte(capabilities), nil
+	case "GetCACert":
+		return s.caCertificates(ctx, r.UserAgent())
+	case "PKIOperation":
+		request, err := readMessage(w, r)
+		if err != nil {
+			return "", nil, err
+		}
+		response, err := s.answer(ctx, request)
+		return "application/x-pki-message", response, err
+	}
+	return "", nil, reason.New(reason.RequestUnsupported,
+		"the parameter operation must be GetCACaps, GetCACert or PKIOperation")
 }
 
 // failureOf returns the failInfo of a reason code, and its HTTP status for when no CertRep can be sent. SCEP has no

@@ -60,19 +60,27 @@ type device struct {
 
 // accept returns the certificate for a request once that is durable.
 func (s *Station) accept(ctx context.Context, in Request) (Answer, error) {
-	d, err := s.parse(in)
-	if err = cmp.Or(s.checkClock(ctx), err); err != nil {
+	if err := s.checkClock(ctx); err != nil {
 		return Answer{}, err
 	}
-	if answer, known, err := s.repeated(ctx, d); known || err != nil {
-		return answer, err
+	d, err := s.parse(in)
+	if err != nil {
+		return Answer{}, err
+	}
+	answer, known, err := s.repeated(ctx, d)
+	if err != nil {
+		return Answer{}, err
+	}
+	if known {
+		return answer, nil
 	}
 	if err := s.checkNotRecalled(ctx, d); err != nil {
 		return Answer{}, err
 	}
+
 	der := d.der
-	issuer := []byte(nil)
-	issuerID := any(nil)
+	var issuer []byte
+	var issuerID any // NULL for a self-issued certificate
 	if d.csr != nil {
 		if der, err = s.issuer.Issue(d.csr, d.serial, s.Now()); err != nil {
 			return Answer{}, err
@@ -110,21 +118,23 @@ func (s *Station) parse(in Request) (d device, err error) {
 	case (in.CSR == "") == (in.Certificate == ""):
 		return d, reason.New(reason.BadRequest, "send either csr or certificate")
 	case in.Certificate != "":
-		d, err = s.parseCertificate(data)
+		if d, err = s.parseCertificate(data); err != nil {
+			return d, err
+		}
 	case s.issuer == nil:
 		return d, reason.New(reason.NoIssuingKey, "the station's configuration has no ca")
 	default:
-		if d.csr, err = batch.ParseRequest(data); err == nil {
-			d.serial, d.key = cmp.Or(d.csr.Serial, d.csr.CommonName), hashOf(d.csr.SPKI)
-			// A subject without the prefix is the chip maker's, and the line names the device.
-			if in.Serial != "" && !strings.HasPrefix(d.csr.Serial, s.cfg.SerialPrefix) {
-				d.serial = in.Serial
-			}
+		if d.csr, err = batch.ParseRequest(data); err != nil {
+			return d, err
+		}
+		d.serial = cmp.Or(d.csr.Serial, d.csr.CommonName)
+		d.key = hashOf(d.csr.SPKI)
+		// A subject without the prefix is the chip maker's, and the line names the device.
+		if in.Serial != "" && !strings.HasPrefix(d.csr.Serial, s.cfg.SerialPrefix) {
+			d.serial = in.Serial
 		}
 	}
 	switch {
-	case err != nil:
-		return d, err
 	case in.Serial != "" && in.Serial != d.serial:
 		return d, reason.New(reason.SerialDiffers, "the subject has %q, and the request has %q", d.serial, in.Serial)
 	case !strings.HasPrefix(d.serial, s.cfg.SerialPrefix):
@@ -144,16 +154,27 @@ func (s *Station) parseCertificate(data []byte) (device, error) {
 	if err != nil {
 		return device{}, err
 	}
-	return device{serial: cert.DeviceSerial, key: hashOf(cert.SPKI), der: der}, cmp.Or(cert.CheckSelfSignature(),
-		s.cfg.profile.Check(cert, uint64(ledger.MillisOf(s.Now())), profile.Grant{LegacyRSA2048: true, SM2: true}),
-		batch.CheckDNSNames(cert.DNSNames, s.cfg.DNSSuffix))
+	if err := cert.CheckSelfSignature(); err != nil {
+		return device{}, err
+	}
+	grant := profile.Grant{LegacyRSA2048: true, SM2: true}
+	if err := s.cfg.profile.Check(cert, uint64(ledger.MillisOf(s.Now())), grant); err != nil {
+		return device{}, err
+	}
+	if err := batch.CheckDNSNames(cert.DNSNames, s.cfg.DNSSuffix); err != nil {
+		return device{}, err
+	}
+	return device{serial: cert.DeviceSerial, key: hashOf(cert.SPKI), der: der}, nil
 }
 
 // repeated answers a request whose key or serial the station knows. It reports false if it knows neither.
 func (s *Station) repeated(ctx context.Context, d device) (_ Answer, known bool, err error) {
 	rows, err := s.rows(ctx, `key = $1 OR serial = $2`, d.key, d.serial)
-	if err != nil || len(rows) == 0 {
+	if err != nil {
 		return Answer{}, false, err
+	}
+	if len(rows) == 0 {
+		return Answer{}, false, nil
 	}
 	first := rows[len(rows)-1]
 	if bytes.Equal(rows[0].key, d.key) {

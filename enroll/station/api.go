@@ -43,10 +43,14 @@ func (s *Station) authenticate(r *http.Request) (context.Context, admin.Admin, e
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	found, err := store.Found(s.reader.QueryRowContext(r.Context(), `SELECT name, role FROM clients WHERE token = $1`,
 		hashOf([]byte(strings.TrimSpace(token)))), &caller.Name, &caller.Roles[1])
-	if err == nil && (!found || !strings.EqualFold(scheme, "Bearer")) {
-		err = reason.New(reason.StationTokenRefused, "send the header Authorization: Bearer TOKEN")
+	if err != nil {
+		return r.Context(), caller, err
 	}
-	return r.Context(), caller, err
+	if !found || !strings.EqualFold(scheme, "Bearer") {
+		return r.Context(), caller,
+			reason.New(reason.StationTokenRefused, "send the header Authorization: Bearer TOKEN")
+	}
+	return r.Context(), caller, nil
 }
 
 // A Record is what the station knows about a device.
@@ -151,12 +155,15 @@ func (s *Station) list(ctx context.Context, in Search) (admin.Page[Record], erro
 	}
 	rows, err := s.rows(ctx, state+` AND $2 IN ('', client) AND id > $3 ORDER BY id LIMIT $4`, in.State, in.Client,
 		after, in.Size())
+	if err != nil {
+		return admin.Page[Record]{}, err
+	}
 	records := make([]Record, len(rows))
 	for i, r := range rows {
 		records[i] = r.record()
 		after = int64(r.id)
 	}
-	return admin.NewPage(in.PageRequest, records, func(Record) string { return fmt.Sprint(after) }), err
+	return admin.NewPage(in.PageRequest, records, func(Record) string { return fmt.Sprint(after) }), nil
 }
 
 // retry queues the refused certificates again, and ends a pause of the uploads.

@@ -51,9 +51,12 @@ func (s *Station) closeBatches(ctx context.Context) error {
 		err := s.reader.QueryRowContext(ctx,
 			`SELECT COUNT(*), MIN(accepted) FROM (SELECT accepted FROM certificates WHERE state = 'queued' LIMIT $1)`,
 			s.cfg.BatchSize).Scan(&count, store.Millis(&oldest))
-		// The age is negative after the clock was set back.
-		if err != nil || count == 0 || count < s.cfg.BatchSize && s.Now().Sub(oldest).Abs() < s.cfg.batchAge {
+		if err != nil {
 			return err
+		}
+		// The age is negative after the clock was set back.
+		if count == 0 || count < s.cfg.BatchSize && s.Now().Sub(oldest).Abs() < s.cfg.batchAge {
+			return nil
 		}
 		if err := s.closeBatch(ctx); err != nil {
 			return err
@@ -67,9 +70,13 @@ func (s *Station) closeBatch(ctx context.Context) error {
 	s.files.Lock()
 	defer s.files.Unlock()
 	rows, err := s.rows(ctx, `state = 'queued' ORDER BY id LIMIT $1`, s.cfg.BatchSize)
-	if err != nil || len(rows) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(rows) == 0 {
+		return nil
+	}
+
 	var file bytes.Buffer
 	w, err := batch.NewWriter(&file, s.line)
 	if err != nil {
@@ -80,10 +87,12 @@ func (s *Station) closeBatch(ctx context.Context) error {
 		if r.issuer != nil {
 			add = w.AddAttested
 		}
-		err = cmp.Or(err, add(batch.Item{Serial: r.Serial, DER: r.der}, r.profile, r.issuer))
+		if err := add(batch.Item{Serial: r.Serial, DER: r.der}, r.profile, r.issuer); err != nil {
+			return err
+		}
 	}
 	id := w.ID().String()
-	if err := cmp.Or(err, w.Close()); err != nil {
+	if err := w.Close(); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(s.batchPath(id, ".batch"), file.Bytes(), 0o644); err != nil {
@@ -185,9 +194,14 @@ func (s *Station) upload(ctx context.Context, id string) error {
 	if err := trustpolicy.CheckLedger(ctx, c, now, maxSkew); err != nil {
 		return fmt.Errorf("%w; the station's clock says %s", err, now.UTC().Format(time.RFC3339))
 	}
-	if stale, err := s.refuseRevoked(ctx, c, id); stale || err != nil {
+	stale, err := s.refuseRevoked(ctx, c, id)
+	if err != nil {
 		return err
 	}
+	if stale {
+		return nil
+	}
+
 	data, err := os.ReadFile(s.batchPath(id, ".batch"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -212,9 +226,7 @@ func (s *Station) upload(ctx context.Context, id string) error {
 	})
 	if code, _ := reason.CodeOf(err); code == reason.BatchRevoked {
 		results = append(results, slices.Repeat([]batch.Result{{Code: code}}, f.Len()-len(results))...)
-		err = nil
-	}
-	if err != nil {
+	} else if err != nil {
 		return fmt.Errorf("batch %s: %w", id, err)
 	}
 	s.confirmed.Store(now.UnixMilli())
@@ -228,11 +240,16 @@ func (s *Station) upload(ctx context.Context, id string) error {
 func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string) (stale bool, err error) {
 	lists, err := store.Collect(ctx, s.reader, store.Single[string],
 		`SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
+	if err != nil {
+		return false, err
+	}
 	for _, earlier := range slices.Compact(slices.Sorted(strings.FieldsSeq(strings.Join(lists, " ")))) {
 		key, _ := ledger.ParseBatchID(earlier) // The station wrote it.
-		if revoked, err := batch.Revoked(ctx, c, key); err != nil {
+		revoked, err := batch.Revoked(ctx, c, key)
+		if err != nil {
 			return false, err
-		} else if revoked {
+		}
+		if revoked {
 			return true, store.Transact(ctx, s.db, func(tx *store.Tx) error {
 				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4
 					WHERE batch = $1 AND +state = 'batched'
@@ -243,7 +260,7 @@ func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string
 			})
 		}
 	}
-	return false, err
+	return false, nil
 }
 
 // storeResults stores the result of each item of a batch. It returns the refusal that postpones the batch, if any.
@@ -251,8 +268,11 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 	id := f.ID().String()
 	var keys [][]byte
 	for item, err := range f.Items() {
-		cert, parseErr := profile.Read(item.DER)
-		if err = cmp.Or(err, parseErr); err != nil {
+		if err != nil {
+			return err
+		}
+		cert, err := profile.Read(item.DER)
+		if err != nil {
 			return err
 		}
 		keys = append(keys, hashOf(cert.SPKI))
@@ -283,10 +303,14 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 			id, postponed == nil)
 		return nil
 	})
-	if err = cmp.Or(err, postponed); err == nil {
-		s.Log.Info("uploaded a batch", "batch", id, "certificates", len(results))
+	if err != nil {
+		return err
 	}
-	return err
+	if postponed != nil {
+		return postponed
+	}
+	s.Log.Info("uploaded a batch", "batch", id, "certificates", len(results))
+	return nil
 }
 
 // replaceStale queues the waiting certificates of the stale batches that the station has never submitted. It refuses
@@ -294,8 +318,11 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 // undo that, and no node can prove that they have not.
 func (s *Station) replaceStale(ctx context.Context) error {
 	ids, err := s.batchIDs(ctx, `state = 'stale' ORDER BY rowid`)
-	if err != nil || len(ids) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(ids) == 0 {
+		return nil
 	}
 	refuse := fmt.Sprintf(`UPDATE certificates SET state = 'refused', code = %d, detail = '%s'
 		WHERE batch = $1 AND +state = 'batched' AND (SELECT submitted FROM batches WHERE id = $1) > 0`,
@@ -333,17 +360,21 @@ func (s *Station) retire(ctx context.Context, ids []string, statements ...string
 	}
 	s.files.Lock()
 	defer s.files.Unlock()
-	kept, queryErr := s.batchIDs(ctx, `TRUE ORDER BY id`)
-	files, err := os.ReadDir(s.cfg.statePath(batchesDir))
-	if err = cmp.Or(queryErr, err); err != nil {
+	kept, err := s.batchIDs(ctx, `TRUE ORDER BY id`)
+	if err != nil {
 		return err
 	}
+	files, err := os.ReadDir(s.cfg.statePath(batchesDir))
+	if err != nil {
+		return err
+	}
+	var failures []error // A file that cannot be deleted must not keep the others on the disk.
 	for _, file := range files {
 		id, _, _ := strings.Cut(file.Name(), ".")
 		_, parseErr := ledger.ParseBatchID(id)
 		if _, found := slices.BinarySearch(kept, id); !found && parseErr == nil {
-			err = errors.Join(err, os.Remove(s.batchPath(file.Name(), "")))
+			failures = append(failures, os.Remove(s.batchPath(file.Name(), "")))
 		}
 	}
-	return err
+	return errors.Join(failures...)
 }

@@ -58,14 +58,16 @@ func ReadConfig(path string) (*Config, error) {
 
 // Check validates the fields and fills in their defaults. It reads no file.
 func (c *Config) Check() (err error) {
-	c.BatchSize, c.KeepDays = cmp.Or(c.BatchSize, 1000), cmp.Or(c.KeepDays, 365)
+	c.BatchSize = cmp.Or(c.BatchSize, 1000)
+	c.KeepDays = cmp.Or(c.KeepDays, 365)
 	if c.profile, err = input.ProfileNamed(cmp.Or(c.Profile, "small-cell")); err != nil {
 		return err
 	}
 	if c.batchAge, err = time.ParseDuration(cmp.Or(c.BatchAge, "5m")); err != nil {
 		return fmt.Errorf("batch_age: %w", err)
 	}
-	switch address, _ := netip.ParseAddrPort(c.Listen); {
+	address, _ := netip.ParseAddrPort(c.Listen) // A host name does not count as a loopback address.
+	switch {
 	case c.Listen == "" || c.State == "" || len(c.Nodes) == 0 || c.Policy == "" || c.Organisation == "" ||
 		c.LineKey == "" || c.SerialPrefix == "":
 		return errors.New("listen, state, nodes, policy, organisation, line_key and serial_prefix are required")
@@ -83,16 +85,26 @@ func (c *Config) Check() (err error) {
 
 // CheckFiles reads the files that the configuration names. It changes nothing.
 func (c *Config) CheckFiles() error {
-	_, _, err := c.openKeys()
-	return cmp.Or(err, c.Settings.CheckFiles(), c.Outbound.Validate(),
-		trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true, time.Now))
+	if _, _, err := c.openKeys(); err != nil {
+		return err
+	}
+	if err := c.Settings.CheckFiles(); err != nil {
+		return err
+	}
+	if err := c.Outbound.Validate(); err != nil {
+		return err
+	}
+	return trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true, time.Now)
 }
 
 // openKeys returns the line key, and the CA if there is one.
 func (c *Config) openKeys() (line batch.WriterConfig, issuer *batch.Issuer, err error) {
 	line.Organisation = c.Organisation
-	if line.LineKey, line.SPKI, err = input.ReadSigner(c.Path(c.LineKey)); err != nil || c.CA == "" {
+	if line.LineKey, line.SPKI, err = input.ReadSigner(c.Path(c.LineKey)); err != nil {
 		return line, nil, err
+	}
+	if c.CA == "" {
+		return line, nil, nil
 	}
 	issuer, err = batch.OpenIssuer(c.Path(c.CA), c.Path(c.CAKey),
 		batch.IssuerConfig{Profile: c.profile, DNSSuffix: c.DNSSuffix, OCSPURL: c.OCSPURL})

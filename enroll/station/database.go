@@ -113,10 +113,13 @@ func (c *Clients) Remove(ctx context.Context, name string) ([]Client, error) {
 func (c *Clients) change(ctx context.Context, client Client, otherwise, query string, args ...any) ([]Client, error) {
 	found, err := store.Found(c.db.QueryRowContext(ctx, query+` RETURNING role`,
 		append([]any{client.Name}, args...)...), &client.Role)
-	if err == nil && !found {
-		err = fmt.Errorf("the client %q %s", client.Name, otherwise)
+	if err != nil {
+		return nil, err
 	}
-	return []Client{client}, err
+	if !found {
+		return nil, fmt.Errorf("the client %q %s", client.Name, otherwise)
+	}
+	return []Client{client}, nil
 }
 
 func hashOf(data []byte) []byte {

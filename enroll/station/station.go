@@ -72,10 +72,10 @@ func Start(cfg *Config, opts daemon.Options) (*Station, error) {
 	// Listening comes first, so that a second station with the same configuration stops before it changes anything.
 	s.Addr, err = d.Listen(daemon.Listener{Name: "station", Address: cfg.Listen, TLS: d.TLSConfig(), Probes: true,
 		Limits: daemon.Limits{ClientRate: daemon.Unlimited}}, s.Handler)
-	if err == nil {
-		err = s.open()
-	}
 	if err != nil {
+		return nil, errors.Join(err, d.Stop())
+	}
+	if err := s.open(); err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
 	s.monitor()
@@ -98,7 +98,8 @@ func (s *Station) open() (err error) {
 		return err
 	}
 	s.OnClose(s.db.Close)
-	s.writer, s.reader = store.NewWriter(s.db), store.NewStatements(s.db)
+	s.writer = store.NewWriter(s.db)
+	s.reader = store.NewStatements(s.db)
 	return store.Transact(context.Background(), s.db, func(tx *store.Tx) error {
 		renewed := false
 		if s.issuer != nil {
@@ -110,9 +111,11 @@ func (s *Station) open() (err error) {
 		tx.Change(`UPDATE batches SET state = 'stale' WHERE state = 'closed' AND ($1 OR line_key != $2)`,
 			renewed, hashOf(s.line.SPKI))
 		var confirmed int64
-		_, err := tx.Row(`SELECT COALESCE(MAX(submitted), 0) FROM batches`, nil, &confirmed)
+		if _, err := tx.Row(`SELECT COALESCE(MAX(submitted), 0) FROM batches`, nil, &confirmed); err != nil {
+			return err
+		}
 		s.confirmed.Store(confirmed)
-		return err
+		return nil
 	})
 }
 
@@ -138,7 +141,9 @@ func (s *Station) forgetMisdated(ctx context.Context) error {
 // checkClock fails if the clock is more than a day behind a time that the ledger has confirmed, as after the loss of
 // its battery.
 func (s *Station) checkClock(context.Context) error {
-	if now, confirmed := s.Now(), time.UnixMilli(s.confirmed.Load()); now.Before(confirmed.AddDate(0, 0, -1)) {
+	now := s.Now()
+	confirmed := time.UnixMilli(s.confirmed.Load())
+	if now.Before(confirmed.AddDate(0, 0, -1)) {
 		return reason.New(reason.ClockWrong, "it says %s, but the station uploaded a batch at %s",
 			now.UTC().Format(time.RFC3339), confirmed.UTC().Format(time.RFC3339))
 	}

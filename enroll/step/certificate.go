@@ -18,23 +18,21 @@ import (
 // renew issues a certificate for the same key. The client proves that key in the TLS handshake, or with a token.
 func (s *server) renew(_ http.ResponseWriter, r *http.Request) (any, error) {
 	cert, err := peer(r)
-	req := enroll.Request{ID: "step/" + rand.Text()}
-	if text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok && err != nil {
-		var t *token
-		if t, err = parseToken(text, s.Hosts, s.Now()); err == nil {
-			cert = t.certificate
-			req.ID = "step/" + t.id
-			req.Evidence = []byte(text)
-		}
+	if err == nil {
+		// A handshake leaves no message to keep, so the certificate is the evidence.
+		req := enroll.Request{ID: "step/" + rand.Text(), PublicKey: cert.PublicKey, Evidence: cert.Raw}
+		return s.issue(r.Context(), cert, req)
 	}
+	text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	if !ok {
+		return nil, err
+	}
+	t, err := parseToken(text, s.Hosts, s.Now())
 	if err != nil {
 		return nil, err
 	}
-	req.PublicKey = cert.PublicKey
-	if req.Evidence == nil {
-		req.Evidence = cert.Raw // A handshake leaves no message to keep.
-	}
-	return s.issue(r.Context(), cert, req)
+	req := enroll.Request{ID: "step/" + t.id, PublicKey: t.certificate.PublicKey, Evidence: []byte(text)}
+	return s.issue(r.Context(), t.certificate, req)
 }
 
 // rekey is like renew for the key in a PKCS #10 request, whose names it ignores.
@@ -92,14 +90,18 @@ func (s *server) revoke(w http.ResponseWriter, r *http.Request) (any, error) {
 			cert.SerialNumber, body.Serial)
 	}
 	known, err := s.Issuer.Certificate(r.Context(), cert.SerialNumber)
-	if errors.Is(err, enroll.ErrNotFound) || err == nil && !cert.Equal(known.Certificate) {
-		return nil, reason.New(reason.ClientNotPublished, "this CA does not know the client's certificate")
-	}
-	if err != nil {
+	missing := errors.Is(err, enroll.ErrNotFound)
+	if err != nil && !missing {
 		return nil, err
 	}
+	if missing || !cert.Equal(known.Certificate) {
+		return nil, reason.New(reason.ClientNotPublished, "this CA does not know the client's certificate")
+	}
 	client := &enroll.Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo), Certificate: cert}
-	return map[string]string{"status": "ok"}, s.Issuer.Revoke(r.Context(), client, cert.SerialNumber, body.ReasonCode)
+	if err := s.Issuer.Revoke(r.Context(), client, cert.SerialNumber, body.ReasonCode); err != nil {
+		return nil, err
+	}
+	return map[string]string{"status": "ok"}, nil
 }
 
 // peer returns the certificate whose key the client has proven in the TLS handshake.
@@ -112,8 +114,11 @@ func peer(r *http.Request) (*x509.Certificate, error) {
 
 func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
 	body, err := enroll.ReadBody(w, r.Body, maxRequestSize)
-	if err == nil && json.Unmarshal(body, into) != nil {
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(body, into); err != nil {
 		return reason.New(reason.RequestMalformed, "the request body is not the expected JSON")
 	}
-	return err
+	return nil
 }

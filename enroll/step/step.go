@@ -184,11 +184,14 @@ func (s *server) serveRootsPEM(w http.ResponseWriter, _ *http.Request) {
 // provisioners lists the ACME directories, from which "step ca certificate" chooses one.
 func (s *server) provisioners(_ http.ResponseWriter, r *http.Request) (any, error) {
 	names, err := s.Directories(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	list := []map[string]string{}
 	for _, name := range names {
 		list = append(list, map[string]string{"type": "ACME", "name": name})
 	}
-	return map[string]any{"provisioners": list, "nextCursor": ""}, err
+	return map[string]any{"provisioners": list, "nextCursor": ""}, nil
 }
 
 // encode returns each certificate in PEM.
