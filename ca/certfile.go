@@ -56,10 +56,13 @@ var plainBlock = regexp.MustCompile(
 func ReadCertificate(path string) ([]byte, error) {
 	return readCertificate(path, func(data []byte) ([]byte, error) {
 		der, err := DecodeCertificate(data)
-		if err == nil && !isPlain(data, der) {
+		if err != nil {
+			return nil, err
+		}
+		if !isPlain(data, der) {
 			return nil, errors.New("only imports read this format; convert the file to plain PEM or DER")
 		}
-		return der, err
+		return der, nil
 	})
 }
 
@@ -102,10 +105,10 @@ func DecodeCertificate(data []byte) (der []byte, err error) {
 	default:
 		der, err = certificateInPEM(plainText(data))
 	}
-	if err == nil {
-		err = checkShape(der)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := checkShape(der); err != nil {
 		return nil, err
 	}
 	return der, nil
@@ -263,12 +266,12 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 				return
 			}
 		}
-		err := lines.Err()
-		if err == nil && inside {
-			err = errors.New("the stream ends inside a certificate")
-		}
-		if err != nil {
+		if err := lines.Err(); err != nil {
 			yield(nil, fmt.Errorf("reading certificates: %w", err))
+			return
+		}
+		if inside {
+			yield(nil, errors.New("reading certificates: the stream ends inside a certificate"))
 		}
 	}
 }

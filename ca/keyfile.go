@@ -184,11 +184,11 @@ func parseSigner(path string, block *pem.Block, passphrase func() ([]byte, error
 		if err != nil {
 			return nil, fmt.Errorf("key %s is encrypted: %w", path, err)
 		}
-		var key crypto.Signer
 		plain := &pem.Block{Type: strings.TrimPrefix(block.Type, "ENCRYPTED ")}
-		if plain.Bytes, err = pemutil.DecryptPEMBlock(block, secret); err == nil {
-			key, err = parseSigner(path, plain, nil)
+		if plain.Bytes, err = pemutil.DecryptPEMBlock(block, secret); err != nil {
+			return nil, fmt.Errorf("key %s cannot be decrypted with this passphrase: %w", path, err)
 		}
+		key, err := parseSigner(path, plain, nil) // A wrong passphrase may show only here.
 		if err != nil {
 			return nil, fmt.Errorf("key %s cannot be decrypted with this passphrase: %w", path, err)
 		}

@@ -45,8 +45,7 @@ func SPKI(pub crypto.PublicKey) ([]byte, error) {
 	point := make([]byte, 65)
 	point[0] = 4 // uncompressed
 	//lint:ignore SA1019 PublicKey.Bytes supports only the NIST curves.
-	x := key.X
-	y := key.Y
+	x, y := key.X, key.Y
 	x.FillBytes(point[1:33])
 	y.FillBytes(point[33:])
 	return asn1.Marshal([]any{sm2Identifier(), asn1.BitString{Bytes: point, BitLength: 8 * len(point)}})
@@ -73,7 +72,8 @@ func parseMLDSAOrSM2(der []byte) (crypto.Signer, error) {
 	var info pkcs8
 	var kind profile.KeyKind
 	if _, err := asn1.Unmarshal(der, &info); err == nil {
-		der, kind = info.Key, profile.KindOf(info.Algorithm.FullBytes)
+		der = info.Key
+		kind = profile.KindOf(info.Algorithm.FullBytes)
 	}
 	if kind.PostQuantum() {
 		return parseMLDSA(kind, der)

@@ -2,7 +2,6 @@ package ca
 
 import (
 	"bytes"
-	"cmp"
 	"crypto"
 	"crypto/ed25519"
 	"crypto/x509"
@@ -72,10 +71,11 @@ func extendKey(key *any, spki []byte) error {
 		return nil
 	}
 	parsed, err := profile.ParseCertifiedKey(spki)
-	if err == nil {
-		*key = parsed.Public()
+	if err != nil {
+		return err
 	}
-	return err
+	*key = parsed.Public()
+	return nil
 }
 
 // ParseCertificate is like x509.ParseCertificate. Verify the result's signature with CheckSignatureFrom or SignedBy.
@@ -84,7 +84,10 @@ func ParseCertificate(der []byte) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	return cert, extendKey(&cert.PublicKey, cert.RawSubjectPublicKeyInfo)
+	if err := extendKey(&cert.PublicKey, cert.RawSubjectPublicKeyInfo); err != nil {
+		return nil, err
+	}
+	return cert, nil
 }
 
 // ParseCertificateRequest is like x509.ParseCertificateRequest. Verify the result's signature with SignedBy.
@@ -93,7 +96,10 @@ func ParseCertificateRequest(der []byte) (*x509.CertificateRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	return csr, extendKey(&csr.PublicKey, csr.RawSubjectPublicKeyInfo)
+	if err := extendKey(&csr.PublicKey, csr.RawSubjectPublicKeyInfo); err != nil {
+		return nil, err
+	}
+	return csr, nil
 }
 
 // SignedBy reports whether the key spki has signed a certificate, a request or a CRL in DER.
@@ -176,10 +182,13 @@ func CreateRevocationList(
 
 // verified passes on the result of signing if its signature is valid, because a hardware module can be faulty.
 func verified(der []byte, err error, key crypto.Signer) ([]byte, error) {
-	if spki, _ := SPKI(key.Public()); err == nil && !SignedBy(der, spki) {
+	if err != nil {
+		return nil, err
+	}
+	if spki, _ := SPKI(key.Public()); !SignedBy(der, spki) {
 		return nil, errors.New("the key returned an invalid signature")
 	}
-	return der, err
+	return der, nil
 }
 
 var errDrafted = errors.New("the draft is complete")
@@ -204,16 +213,22 @@ func (d *draft) sign(algorithmField int, key crypto.Signer) ([]byte, error) {
 	d.fields[algorithmField] = algorithm.Identifier()
 	tbs := sequence(d.fields...)
 	signature, err := algorithm.Sign(key, tbs)
+	if err != nil {
+		return nil, err
+	}
 	var bits cryptobyte.Builder
 	bits.AddASN1BitString(signature)
-	return sequence(tbs, algorithm.Identifier(), bits.BytesOrPanic()), err
+	return sequence(tbs, algorithm.Identifier(), bits.BytesOrPanic()), nil
 }
 
 // SignatureAlgorithm returns the algorithm with which a key signs certificates, CRLs and CMP messages.
 func SignatureAlgorithm(pub crypto.PublicKey) (profile.SigAlg, error) {
 	spki, err := SPKI(pub)
+	if err != nil {
+		return 0, err
+	}
 	if algorithm := profile.KindOf(first(spki)).Algorithm().Certificates; algorithm != 0 {
 		return algorithm, nil
 	}
-	return 0, cmp.Or(err, errors.New("the type of the key is not supported"))
+	return 0, errors.New("the type of the key is not supported")
 }

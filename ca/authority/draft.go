@@ -107,8 +107,11 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 	if d.NotAfter.IsZero() || !req.NotAfter.IsZero() && req.NotAfter.Before(d.NotAfter) {
 		d.NotAfter = req.NotAfter
 	}
-	if err := cmp.Or(a.checkAlternativeNames(d, req.Template, own), a.checkDraftSubject(d, req.Template)); err != nil {
+	if err := a.checkAlternativeNames(d, req.Template, own); err != nil {
 		return nil, err
+	}
+	if err := a.checkDraftSubject(d, req.Template); err != nil {
+		return nil, d.Locate(`"subject"`, reason.New(reason.NameNotAllowed, "%v", err))
 	}
 	if req.ServerOnly {
 		d.ExtKeyUsage = slices.DeleteFunc(d.ExtKeyUsage,
@@ -213,7 +216,8 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 	for _, ip := range ips {
 		sans = append(sans, x509util.SubjectAlternativeName{Type: x509util.IPType, Value: ip})
 	}
-	data["Subject"], data["SANs"] = subject, sans
+	data["Subject"] = subject
+	data["SANs"] = sans
 	data["RenewedSubject"] = renewedSubject(req.Within, subject.CommonName)
 	data["Insecure"] = map[string]any{"CR": map[string]any{"Subject": subject, "DNSNames": dns, "IPAddresses": ips,
 		"URIs": []string{}, "EmailAddresses": []string{}, "PublicKey": key}}
@@ -224,8 +228,10 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 func (o *output) decode() (*x509.Certificate, error) {
 	var raw map[string]json.RawMessage
 	if err := json.Unmarshal(o.text, &raw); err != nil {
-		syntax, _ := errors.AsType[*json.SyntaxError](err)
-		offset := max(int(cmp.Or(syntax, &json.SyntaxError{}).Offset)-1, 0)
+		offset := 0
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			offset = max(int(syntax.Offset)-1, 0)
+		}
 		return nil, o.errorAt(offset, reason.TemplateInvalid, "the output is not a JSON object: %v", err)
 	}
 	var c x509util.Certificate
@@ -347,31 +353,30 @@ func looksLikeHost(name string) bool { return strings.Contains(name, ".") || nam
 func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	s := d.Subject
 	name := d.Subject.CommonName
-	var err error
 	for _, value := range slices.Concat(s.Organization, s.OrganizationalUnit, s.Locality, s.Province, s.StreetAddress,
 		s.PostalCode) {
-		err = cmp.Or(err, checkAttribute("attribute", value))
+		if err := checkAttribute("attribute", value); err != nil {
+			return err
+		}
 	}
 	for _, country := range s.Country {
-		err = cmp.Or(err, checkSubject(a.cfg.Organization, country))
+		if err := checkSubject(a.cfg.Organization, country); err != nil {
+			return err
+		}
 	}
 	switch {
-	case err != nil:
 	case kind.isNF() && (len(s.Country) != 1 || !slices.Equal(s.Organization, []string{a.homeDomain()})):
-		err = fmt.Errorf("a network function needs a country and the organization %s", a.homeDomain())
+		return fmt.Errorf("a network function needs a country and the organization %s", a.homeDomain())
 	case looksLikeHost(name) && !d.hasName(name):
-		err = fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
+		return fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
 	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool {
 		return strings.EqualFold(c.Subject.CommonName, name)
 	}):
-		err = fmt.Errorf("the common name %q is that of a CA", name)
+		return fmt.Errorf("the common name %q is that of a CA", name)
 	case isRAName(name):
-		err = fmt.Errorf("the common name %q is that of a registration authority", name)
+		return fmt.Errorf("the common name %q is that of a registration authority", name)
 	case name != "":
-		err = checkAttribute("common name", name)
-	}
-	if err != nil {
-		return d.Locate(`"subject"`, reason.New(reason.NameNotAllowed, "%v", err))
+		return checkAttribute("common name", name)
 	}
 	return nil
 }
@@ -404,21 +409,26 @@ func (a *Authority) Preview(req Request) (*x509.Certificate, error) {
 	if req.PublicKey == nil {
 		req.PublicKey = key.Public()
 	}
-	cert, err := x509util.CreateCertificate(a.withURLs(d), issuer, req.PublicKey, key)
-	if err == nil {
-		var parsed *profile.Certificate
-		if parsed, err = profile.ParseOperator(cert.Raw); err == nil {
-			_, err = profile.CheckOperator(parsed, uint64(a.cfg.Now().UnixMilli()))
-		}
-	}
-	if err != nil {
-		return nil, d.Locate(`"subject"`,
+	refuse := func(err error) error {
+		return d.Locate(`"subject"`,
 			reason.New(reason.TemplateInvalid, "the ledger would refuse the certificate: %v", err))
 	}
-	chain := a.Chain()
+	cert, err := x509util.CreateCertificate(a.withURLs(d), issuer, req.PublicKey, key)
+	if err != nil {
+		return nil, refuse(err)
+	}
+	parsed, err := profile.ParseOperator(cert.Raw)
+	if err != nil {
+		return nil, refuse(err)
+	}
+	if _, err := profile.CheckOperator(parsed, uint64(a.cfg.Now().UnixMilli())); err != nil {
+		return nil, refuse(err)
+	}
+
 	signer := *a.cfg.Chain[0]
-	chain[0] = &signer
 	signer.PublicKey = key.Public()
+	chain := a.Chain()
+	chain[0] = &signer
 	if err := ca.CheckIssued(cert, chain, a.cfg.Now()); err != nil {
 		return nil, d.Locate(`"subject"`, err)
 	}

@@ -86,8 +86,11 @@ func (a *Authority) CheckNames(req Request) error {
 	if i := slices.IndexFunc(req.IPs, func(ip netip.Addr) bool { return !profile.PrivateAddress(ip) }); i >= 0 {
 		return reason.New(reason.NameNotAllowed, "%s is not a private address", req.IPs[i])
 	}
-	if err := a.checkDNSNames(t, req.DNSNames, ""); err != nil || !t.isNF() {
+	if err := a.checkDNSNames(t, req.DNSNames, ""); err != nil {
 		return err
+	}
+	if !t.isNF() {
+		return nil
 	}
 	return checkNF(req)
 }

@@ -2,7 +2,6 @@ package authority
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -103,27 +102,44 @@ func (p *Program) refuseDefine(offset int) error {
 
 // prepare refuses calls of templates, which could recurse, and records the lines of the text. It also makes each round
 // of a loop write empty text in proportion to the loop's size, so that output can count steps.
-func (p *Program) prepare(list *parse.ListNode) (err error) {
-	for i := 0; list != nil && i < len(list.Nodes) && err == nil; i++ {
-		switch n := list.Nodes[i].(type) {
+func (p *Program) prepare(list *parse.ListNode) error {
+	if list == nil {
+		return nil
+	}
+	for _, node := range list.Nodes {
+		switch n := node.(type) {
 		case *parse.TemplateNode:
-			err = p.refuseDefine(int(n.Pos))
+			return p.refuseDefine(int(n.Pos))
 		case *parse.TextNode:
 			if len(n.Text) > 0 {
 				p.lines[&n.Text[0]] = p.lineAt(int(n.Pos))
 			}
 		case *parse.IfNode:
-			err = cmp.Or(p.prepare(n.List), p.prepare(n.ElseList))
+			if err := p.prepareBranches(&n.BranchNode); err != nil {
+				return err
+			}
 		case *parse.WithNode:
-			err = cmp.Or(p.prepare(n.List), p.prepare(n.ElseList))
+			if err := p.prepareBranches(&n.BranchNode); err != nil {
+				return err
+			}
 		case *parse.RangeNode:
 			steps := slices.Repeat([]parse.Node{&parse.TextNode{NodeType: parse.NodeText}},
 				1+len(n.List.String())/stepBytes)
-			err = cmp.Or(p.prepare(n.List), p.prepare(n.ElseList))
+			if err := p.prepareBranches(&n.BranchNode); err != nil {
+				return err
+			}
 			n.List.Nodes = append(steps, n.List.Nodes...)
 		}
 	}
-	return err
+	return nil
+}
+
+// prepareBranches prepares the body and the else branch of an if, a with or a range.
+func (p *Program) prepareBranches(n *parse.BranchNode) error {
+	if err := p.prepare(n.List); err != nil {
+		return err
+	}
+	return p.prepare(n.ElseList)
 }
 
 // An output collects what a Program writes, and stops it at its limits.

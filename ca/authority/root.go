@@ -143,7 +143,7 @@ func (r Root) Replace(key crypto.Signer, name string, now time.Time, validity ti
 	s.OldWithNew, err = Root{s.Root, key, r.BaseURL}.crossCertify(r.Certificate, now)
 	if code, _ := reason.CodeOf(err); code == reason.ChainInvalid {
 		s.OldWithNew = nil
-		err = nil
+		return s, nil
 	}
 	return s, err
 }
@@ -156,9 +156,10 @@ func (r Root) TryReplace(name string, now time.Time, validity time.Duration) err
 		return err
 	}
 	next, err := r.standIn()
-	if err == nil {
-		_, err = old.Replace(next.Key, name, now, validity)
+	if err != nil {
+		return err
 	}
+	_, err = old.Replace(next.Key, name, now, validity)
 	return err
 }
 
@@ -190,7 +191,8 @@ func (r Root) certify(
 	template.SerialNumber = newSerial()
 	template.IsCA = true
 	template.BasicConstraintsValid = true
-	template.NotBefore, template.NotAfter = now.Add(-backdate), now.Add(validity)
+	template.NotBefore = now.Add(-backdate)
+	template.NotAfter = now.Add(validity)
 	template.Policies = []x509.OID{policyOID(anyPolicy)}
 	parent := template
 	if r.Certificate != nil {
@@ -296,9 +298,10 @@ func (r Root) SignCRL(previous *x509.RevocationList, revoke []*x509.Certificate,
 		}
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, list, r.Certificate, r.Key)
-	if err == nil {
-		list, err = x509.ParseRevocationList(der)
+	if err != nil {
+		return nil, fmt.Errorf("signing the root's CRL: %w", err)
 	}
+	list, err = x509.ParseRevocationList(der)
 	if err != nil {
 		return nil, fmt.Errorf("signing the root's CRL: %w", err)
 	}

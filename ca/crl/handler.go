@@ -104,7 +104,9 @@ func (h *handler) current(shard int) (der []byte, etag string) {
 			h.log.Error("cannot sign a CRL", "shard", shard, "error", err)
 			return c.der, c.etag
 		}
-		c.der, c.asOf, c.etag = der, state.AsOf, fmt.Sprintf(`"%x"`, sha256.Sum256(der))
+		c.der = der
+		c.asOf = state.AsOf
+		c.etag = fmt.Sprintf(`"%x"`, sha256.Sum256(der))
 	}
 	c.checked = state
 	return c.der, c.etag

@@ -68,10 +68,14 @@ func readEntry(serial *big.Int, since time.Time, extensions []pkix.Extension) (E
 		return e, errors.New("it has another issuer, and indirect CRLs are not supported")
 	}
 	var code asn1.Enumerated
-	err := errors.Join(decodeExtension(extensions, oidReasonCode, &code),
-		decodeExtension(extensions, oidInvalidityDate, &e.InvalidSince))
+	if err := decodeExtension(extensions, oidReasonCode, &code); err != nil {
+		return e, err
+	}
 	e.Reason = int(code)
-	return e, err
+	if err := decodeExtension(extensions, oidInvalidityDate, &e.InvalidSince); err != nil {
+		return e, err
+	}
+	return e, nil
 }
 
 // decodeExtension decodes the value of an extension, if the list has it.

@@ -23,9 +23,10 @@ func openReader(text string) (transport, error) {
 		return nil, fmt.Errorf("reaching the PC/SC service: %w", err)
 	}
 	names, err := context.ListReaders()
-	if err == nil {
-		err = fmt.Errorf("no reader's name contains %q; the readers are %q", text, names)
+	if err != nil {
+		return nil, errors.Join(err, context.Release())
 	}
+	err = fmt.Errorf("no reader's name contains %q; the readers are %q", text, names)
 	for _, name := range names {
 		if !strings.Contains(name, text) {
 			continue

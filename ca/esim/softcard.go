@@ -141,10 +141,14 @@ func (c *softCard) execute(apdu []byte) ([]byte, error) {
 		return nil, statusInstruction
 	}
 	response, err := c.applet(channel, ins, p1, data)
-	if len(response) > 0 {
-		channel.pending, err = response, status(0x6100+len(response))
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	if len(response) > 0 {
+		channel.pending = response
+		return nil, status(0x6100 + len(response))
+	}
+	return nil, nil
 }
 
 func (c *softCard) manageChannel(p1, p2 byte) ([]byte, error) {

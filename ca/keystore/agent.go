@@ -57,12 +57,14 @@ func openAgent(name string) (crypto.Signer, error) {
 // askAgent makes one request on a new connection.
 func askAgent[T any](socket string, ask func(agent.ExtendedAgent) (T, error)) (answer T, err error) {
 	conn, err := net.DialTimeout("unix", socket, signTimeout)
-	if err == nil {
-		defer conn.Close()
-		if err = conn.SetDeadline(time.Now().Add(signTimeout)); err == nil {
-			answer, err = ask(agent.NewClient(conn))
-		}
+	if err != nil {
+		return answer, unavailable(err)
 	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(signTimeout)); err != nil {
+		return answer, unavailable(err)
+	}
+	answer, err = ask(agent.NewClient(conn))
 	if err != nil {
 		return answer, unavailable(err)
 	}

@@ -23,9 +23,12 @@ import (
 // the key, and Encrypt is only for a key that nothing depends on yet.
 func Encrypt(path string, passphrase []byte) error {
 	data, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("%s has no plain PKCS#8 key to encrypt\n%w", path, err)
+	}
 	block, _ := pem.Decode(data)
-	if err != nil || block == nil || block.Type != "PRIVATE KEY" {
-		return errors.Join(fmt.Errorf("%s has no plain PKCS#8 key to encrypt", path), err)
+	if block == nil || block.Type != "PRIVATE KEY" {
+		return fmt.Errorf("%s has no plain PKCS#8 key to encrypt", path)
 	}
 	block, err = pemutil.EncryptPKCS8PrivateKey(rand.Reader, block.Bytes, passphrase, x509.PEMCipherAES256)
 	if err != nil {
@@ -35,7 +38,13 @@ func Encrypt(path string, passphrase []byte) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(pem.Encode(f, block), f.Sync(), f.Close())
+	if err := pem.Encode(f, block); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	if err := f.Sync(); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	return f.Close()
 }
 
 // Write writes a key to a new file with the mode 0600. Unless the passphrase is empty, the key is encrypted as by
@@ -92,8 +101,11 @@ func GivenPassphrase(name string) (_ []byte, given bool, _ error) {
 	}
 	if file != "" {
 		data, err := read(file)
+		if err != nil {
+			return nil, true, err
+		}
 		line, _, _ := bytes.Cut(data, []byte("\n"))
-		return bytes.TrimSuffix(line, []byte("\r")), true, err
+		return bytes.TrimSuffix(line, []byte("\r")), true, nil
 	}
 	secret := os.Getenv("QUORATE_KEY_PASSPHRASE")
 	return []byte(secret), secret != "", nil
