@@ -220,7 +220,8 @@ func (k *cachedAnswer) write(b []byte) {
 	le.PutUint64(b[24:], uint64(k.producedAt))
 	le.PutUint64(b[32:], k.version)
 	le.PutUint16(b[40:], k.size)
-	b[42], b[43] = byte(k.state), k.reason
+	b[42] = byte(k.state)
+	b[43] = k.reason
 }
 
 func (k *cachedAnswer) read(b []byte) {

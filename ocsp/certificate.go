@@ -92,8 +92,11 @@ func issueResponder(
 	if ca == nil {
 		ca = template
 		template.AuthorityKeyId = keyID
-	} else if template.RawSubject, err = responderSubject(ca, name); err != nil {
-		return nil, fmt.Errorf("making a responder certificate: the name of its CA: %w", err)
+	} else {
+		template.RawSubject, err = responderSubject(ca, name)
+		if err != nil {
+			return nil, fmt.Errorf("making a responder certificate: the name of its CA: %w", err)
+		}
 	}
 	der, err := quorateca.CreateCertificate(rand, template, ca, responder, key)
 	if err != nil {
@@ -111,10 +114,10 @@ func responderSubject(ca *x509.Certificate, name string) ([]byte, error) {
 		return nil, err
 	}
 	common, err := asn1.Marshal(pkix.Name{CommonName: name}.ToRDNSequence())
-	if err == nil {
-		_, err = asn1.Unmarshal(common, &own)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if _, err := asn1.Unmarshal(common, &own); err != nil {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(rdn asn1.RawValue) bool {
@@ -124,7 +127,10 @@ func responderSubject(ca *x509.Certificate, name string) ([]byte, error) {
 			slices.ContainsFunc(set, func(a pkix.AttributeTypeAndValue) bool { return a.Type.Equal(commonName) })
 	})
 	subject, err := asn1.Marshal(append(all, own...))
-	return quorateca.PermittedSubject(subject, name, ca), err
+	if err != nil {
+		return nil, err
+	}
+	return quorateca.PermittedSubject(subject, name, ca), nil
 }
 
 var commonName = asn1.ObjectIdentifier{2, 5, 4, 3}

@@ -89,7 +89,8 @@ func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
 	}
 	if g := r.respond(w, req, x); g != nil {
 		h := w.Header()
-		h["Date"], h["Cache-Control"] = r.dates.at(g.unixTime), noStore
+		h["Date"] = r.dates.at(g.unixTime)
+		h["Cache-Control"] = noStore
 		write(w, g.body)
 	}
 }
@@ -146,23 +147,26 @@ func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded s
 // respond returns the response to the request in x.in. On failure it writes an error response and returns nil. The
 // result is valid until x is returned to the pool.
 func (r *Responder) respond(w http.ResponseWriter, req *http.Request, x *exchange) *httpResponse {
-	g, repeated := &x.response, false // a response is cached only when its request is repeated
 	m, err := r.parseAndSnapshot(req.Context(), x)
-	if err == nil {
-		var cached *httpResponse
-		cached, repeated = r.recent.find(x.in)
-		if cached != nil && cached.current(m) {
-			cached.count.Add(1)
-			return cached
-		}
-		*g = httpResponse{request: x.in, version: m.version, unixTime: m.now.Unix()}
-		err = r.buildAnswer(req.Context(), x, m)
+	if err != nil {
+		r.fail(w, req, err)
+		return nil
 	}
-	if err == nil {
-		x.out.reset()
-		x.out.response(&x.answer.data, &r.signer.algorithm, x.answer.signature)
-		g.body, err = x.out.written()
+	cached, repeated := r.recent.find(x.in) // A response is cached only when its request is repeated.
+	if cached != nil && cached.current(m) {
+		cached.count.Add(1)
+		return cached
 	}
+
+	g := &x.response
+	*g = httpResponse{request: x.in, version: m.version, unixTime: m.now.Unix()}
+	if err := r.buildAnswer(req.Context(), x, m); err != nil {
+		r.fail(w, req, err)
+		return nil
+	}
+	x.out.reset()
+	x.out.response(&x.answer.data, &r.signer.algorithm, x.answer.signature)
+	g.body, err = x.out.written()
 	if err != nil {
 		r.fail(w, req, err)
 		return nil

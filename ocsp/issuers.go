@@ -57,9 +57,10 @@ func newAuthorities(list []Issuer, s *signer) (authorities, error) {
 // Check returns an error if a responder with the given key cannot use x.
 func (x Issuer) Check(key crypto.Signer) error {
 	s, err := newSigner(key)
-	if err == nil {
-		_, _, _, err = x.authority(s)
+	if err != nil {
+		return err
 	}
+	_, _, _, err = x.authority(s)
 	return err
 }
 

@@ -80,11 +80,11 @@ func (s *LedgerSource) Issuers(ctx context.Context) (out []RegisteredCA, err err
 func FirstBlockTime(ctx context.Context, r record.Reader) (time.Time, error) {
 	var first record.Block
 	found, err := record.GetterOf(ctx, r).Into(record.KindHeight, make([]byte, 8), &first)
-	if err == nil && !found {
-		err = ledger.ErrNotFound
-	}
 	if err != nil {
 		return time.Time{}, fmt.Errorf("reading the first block's time: %w", err)
+	}
+	if !found {
+		return time.Time{}, fmt.Errorf("reading the first block's time: %w", ledger.ErrNotFound)
 	}
 	return first.Time.Time(), nil
 }
@@ -107,8 +107,11 @@ func (s *LedgerSource) Status(ctx context.Context, id CertID) (CertStatus, error
 	}
 	get := record.GetterOf(ctx, s.reader)
 	index, found, err := record.FindCertID(get, alg, id.IssuerNameHash, id.IssuerKeyHash, id.Serial)
-	if err != nil || !found {
+	if err != nil {
 		return CertStatus{}, err
+	}
+	if !found {
+		return CertStatus{}, nil
 	}
 	return s.StatusOf(ctx, index)
 }

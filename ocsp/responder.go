@@ -118,9 +118,8 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 		id := &request.Certs[i]
 		chain, err := r.responderChain(id, m)
 		if request.Proofs && errors.Is(err, errNoAuthority) {
-			chain, err = r.own, nil // proofs can be verified without the CA's delegation
-		}
-		if err != nil {
+			chain = r.own // proofs can be verified without the CA's delegation
+		} else if err != nil {
 			return err
 		}
 		if !slices.Contains(data.certificates, chain[0]) {
@@ -157,10 +156,13 @@ func (r *Responder) lookup(ctx context.Context, id *CertID) (CertStatus, error) 
 	shard := r.answers.shard(&key)
 	index, known := r.answers.logIndex(shard, &key)
 	status, err := r.readStatus(ctx, id, index)
-	if err == nil && status.Known && !known {
+	if err != nil {
+		return CertStatus{}, err
+	}
+	if status.Known && !known {
 		r.answers.put(shard, &key, cachedAnswer{logIndex: status.LogIndex}, nil)
 	}
-	return status, err
+	return status, nil
 }
 
 // answerOne answers a request about one certificate that has no nonce and asks for no proofs. It uses the answer cache,
@@ -220,7 +222,8 @@ func (r *Responder) reuse(x *exchange, chain []*x509.Certificate, k *cachedAnswe
 	status := k.certStatus()
 	x.single[0] = r.publishedAnswer(&x.request.Certs[0], &status, time.Unix(k.thisUpdate, 0))
 	r.setSingle(x, chain, time.Unix(k.producedAt, 0), now)
-	x.answer.signature, x.signature = signature, signature
+	x.answer.signature = signature
+	x.signature = signature
 }
 
 // setSingle sets x.answer to an unsigned answer that contains x.single.
@@ -266,9 +269,10 @@ func (r *Responder) snapshot(ctx context.Context) (snapshot, error) {
 			r.cfg.Log.InfoContext(ctx, "OCSP responder has recovered: the ledger state is fresh")
 		}
 	}
-	if err == nil {
-		m.issuers, err = r.authoritiesAt(ctx, m.version)
+	if err != nil {
+		return m, err
 	}
+	m.issuers, err = r.authoritiesAt(ctx, m.version)
 	return m, err
 }
 
@@ -296,9 +300,10 @@ func (r *Responder) at(fresh time.Time, m snapshot) (snapshot, error) {
 // readStatus reads a certificate's status. index is its cached log index, or noIndex.
 func (r *Responder) readStatus(ctx context.Context, id *CertID, index uint64) (CertStatus, error) {
 	s, err := statusAt(ctx, r.cfg.Source, *id, index)
-	if err == nil {
-		s, err = r.normalize(s)
+	if err != nil {
+		return CertStatus{}, fmt.Errorf("reading a status: %w", err)
 	}
+	s, err = r.normalize(s)
 	if err != nil {
 		return CertStatus{}, fmt.Errorf("reading a status: %w", err)
 	}

@@ -26,8 +26,8 @@ func (c *timeFormatter) of(t time.Time) (*date, int) {
 	day := unix / secondsOfDay
 	second := unix % secondsOfDay
 	if second < 0 {
-		day = day - 1
-		second = second + secondsOfDay
+		day--
+		second += secondsOfDay
 	}
 	d := &c.dates[uint64(day)%uint64(len(c.dates))]
 	if !d.known || d.day != day {

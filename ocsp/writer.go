@@ -76,7 +76,8 @@ func (w *writer) wrap(tag byte, mark int) {
 	w.room(10)
 	if n < 0x80 {
 		w.at -= 2
-		w.space[w.at], w.space[w.at+1] = tag, byte(n)
+		w.space[w.at] = tag
+		w.space[w.at+1] = byte(n)
 		return
 	}
 	size := (bits.Len(uint(n)) + 7) / 8

@@ -45,7 +45,10 @@ func Find(path string) (encoded string, ok bool) {
 			continue
 		}
 		der, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(path, "="))
-		if s := cryptobyte.String(der); err == nil && s.SkipASN1(asn1.SEQUENCE) && s.Empty() {
+		if err != nil {
+			continue
+		}
+		if s := cryptobyte.String(der); s.SkipASN1(asn1.SEQUENCE) && s.Empty() {
 			return path, true
 		}
 	}
