@@ -80,17 +80,19 @@ func writeProxyHeader(backend net.Conn, c *mirror.Certificate, peer *tls.Conn) e
 			},
 			{Type: proxyproto.PP2_SUBTYPE_SSL_CN, Value: []byte(c.DID)},
 		}}.Marshal()
+	if err != nil {
+		return err
+	}
 	header := proxyproto.HeaderProxyFromAddrs(2, peer.RemoteAddr(), peer.LocalAddr())
-	if err == nil {
-		err = header.SetTLVs([]proxyproto.TLV{
-			ssl,
-			{Type: tlvVendor, Value: []byte(c.Vendor)},
-			{Type: tlvSerial, Value: []byte(c.Serial)},
-		})
+	err = header.SetTLVs([]proxyproto.TLV{
+		ssl,
+		{Type: tlvVendor, Value: []byte(c.Vendor)},
+		{Type: tlvSerial, Value: []byte(c.Serial)},
+	})
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = header.WriteTo(backend)
-	}
+	_, err = header.WriteTo(backend)
 	return err
 }
 
@@ -109,22 +111,25 @@ func openBackendCA(dir string) (b *backendCA, err error) {
 		return nil, err
 	}
 	keyFile := filepath.Join(dir, "backend-ca.key")
-	if b.key, err = keystore.Open(keyFile); errors.Is(err, fs.ErrNotExist) {
-		if b.key, err = ca.GenerateKey(profile.P256, rand.Reader); err == nil {
-			err = ca.WriteKey(keyFile, b.key)
+	b.key, err = keystore.Open(keyFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		if b.key, err = ca.GenerateKey(profile.P256, rand.Reader); err != nil {
+			return nil, err
 		}
-	}
-	if err != nil {
+		if err := ca.WriteKey(keyFile, b.key); err != nil {
+			return nil, err
+		}
+	} else if err != nil {
 		return nil, err
 	}
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: "Quorate gateway"}, KeyUsage: x509.KeyUsageCertSign,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, b.key.Public(), b.key)
-	if err == nil {
-		b.certificate, err = x509.ParseCertificate(der)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if b.certificate, err = x509.ParseCertificate(der); err != nil {
 		return nil, err
 	}
 	return b, durable.WriteFile(filepath.Join(dir, "backend-ca.pem"), ca.EncodeCertificate(der), 0o644)

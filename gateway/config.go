@@ -129,7 +129,8 @@ func (c *Config) maxAge() (time.Duration, error) {
 
 // Check implements daemon.File.
 func (c *Config) Check() error {
-	switch decides := len(c.TLSProxies) > 0 || c.ForwardAuth != nil || c.StrongSwan != nil || len(c.Hook) > 0; {
+	decides := len(c.TLSProxies) > 0 || c.ForwardAuth != nil || c.StrongSwan != nil || len(c.Hook) > 0
+	switch {
 	case len(c.Nodes) == 0 || c.Policy == "" || c.State == "":
 		return errors.New("nodes, policy and state are required")
 	case !decides && c.Files == nil:

@@ -94,7 +94,9 @@ func relay(a, b duplex, fail func(error)) {
 	var halfClosed atomic.Bool
 	extend := func() {
 		deadline := time.Now().Add(halfClosedTimeout)
-		_, _ = a.SetDeadline(deadline), b.SetDeadline(deadline) // They fail only on a closed connection.
+		// These fail only on a closed connection.
+		_ = a.SetDeadline(deadline)
+		_ = b.SetDeadline(deadline)
 	}
 	pass := func(from, to duplex) {
 		idle := make([]byte, idleBuffer)

@@ -50,10 +50,10 @@ func newCRLSet(ca *x509.Certificate, url string, previous []byte) *crlSet {
 // one until a quarter of that one's lifetime has passed, unless the CA's CRLs are rare, as a root's are.
 func (s *crlSet) add(der []byte, rare bool) error {
 	list, err := x509.ParseRevocationList(der)
-	if err == nil {
-		err = list.CheckSignatureFrom(s.ca)
-	}
 	if err != nil {
+		return err
+	}
+	if err := list.CheckSignatureFrom(s.ca); err != nil {
 		return err
 	}
 	if list.Number == nil {
@@ -84,13 +84,13 @@ func (s *crlSet) add(der []byte, rare bool) error {
 func (s *crlSet) fetch(ctx context.Context, client *http.Client) error {
 	for n := range crl.MaxShards {
 		found, err := s.fetchShard(ctx, client, n)
-		if err == nil && !found && n < max(len(s.shards), 1) {
-			err = errors.New("it does not exist")
-		}
 		if err != nil {
 			return fmt.Errorf("fetching the CRL %s: %w", s.layout.URL(n), err)
 		}
 		if !found {
+			if n < max(len(s.shards), 1) {
+				return fmt.Errorf("fetching the CRL %s: it does not exist", s.layout.URL(n))
+			}
 			break
 		}
 	}
@@ -120,9 +120,12 @@ func (s *crlSet) fetchShard(ctx context.Context, client *http.Client, n int) (fo
 	}
 	defer resp.Body.Close()
 	der, err := io.ReadAll(io.LimitReader(resp.Body, maxCRL))
-	switch {
-	case err != nil || resp.StatusCode == http.StatusNotFound:
+	if err != nil {
 		return false, err
+	}
+	switch {
+	case resp.StatusCode == http.StatusNotFound:
+		return false, nil
 	case resp.StatusCode == http.StatusNotModified:
 		return true, nil
 	case resp.StatusCode != http.StatusOK:

@@ -98,9 +98,10 @@ func (s *caSource) follow(ctx context.Context, w *fileWriter, owner func(*x509.C
 		return nil
 	}
 	data, err := outbound.Get(ctx, w.g.http, s.cfg.Service+ca.DirectoryPath, maxDirectory)
-	if err == nil {
-		data, err = s.accept(w.g, data, owner)
+	if err != nil {
+		return fmt.Errorf("fetching the issuers from %s: %w", s.cfg.Service, err)
 	}
+	data, err = s.accept(w.g, data, owner)
 	if err != nil {
 		return fmt.Errorf("fetching the issuers from %s: %w", s.cfg.Service, err)
 	}

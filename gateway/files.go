@@ -125,7 +125,8 @@ func (w *fileWriter) reload(ctx context.Context) error {
 	if err := w.g.runCommand(ctx, w.cfg.Reload, nil); err != nil {
 		return err
 	}
-	w.loaded, w.reloaded = true, w.g.Now()
+	w.loaded = true
+	w.reloaded = w.g.Now()
 	return nil
 }
 

@@ -108,8 +108,10 @@ func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	f.g.metrics.admitted.Inc()
 	h := w.Header()
-	values := []string{c.DID, c.Vendor, c.Serial}
-	h[HeaderDID], h[HeaderVendor], h[HeaderSerial] = values[0:1:1], values[1:2:2], values[2:3:3]
+	values := []string{c.DID, c.Vendor, c.Serial} // The three headers share one allocation.
+	h[HeaderDID] = values[0:1:1]
+	h[HeaderVendor] = values[1:2:2]
+	h[HeaderSerial] = values[2:3:3]
 }
 
 // forwardedClient returns the client whose address the proxy has added last to X-Forwarded-For.

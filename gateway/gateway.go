@@ -12,7 +12,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -89,15 +88,30 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 	if cfg.file != "" {
 		d.Go(func(ctx context.Context) { daemon.Every(ctx, d.Log, "read the rules", rereadInterval, g.rereadRules) })
 	}
-	d.OnClose(func() error { g.http.CloseIdleConnections(); return nil })
-	for _, step := range []func() error{g.addParts, g.openView, g.listenForwardAuth, g.listenTLSProxies} {
-		if err := step(); err != nil {
-			return nil, errors.Join(err, d.Stop())
-		}
+	d.OnClose(func() error {
+		g.http.CloseIdleConnections()
+		return nil
+	})
+	if err := g.setUp(); err != nil {
+		return nil, errors.Join(err, d.Stop())
 	}
 	g.metrics = newMetrics(d.Metrics, g.source)
 	d.Start()
 	return g, nil
+}
+
+// setUp adds the configured parts to the daemon, and opens the view and the listeners.
+func (g *Gateway) setUp() error {
+	if err := g.addParts(); err != nil {
+		return err
+	}
+	if err := g.openView(); err != nil {
+		return err
+	}
+	if err := g.listenForwardAuth(); err != nil {
+		return err
+	}
+	return g.listenTLSProxies()
 }
 
 func (g *Gateway) addParts() error {
@@ -180,7 +194,10 @@ func (g *Gateway) openView() error {
 	g.WatchDisk(g.cfg.Path(g.cfg.State))
 	g.Check("decisions", func(context.Context) error { return g.source.Fresh(g.Now()) })
 	g.Check("view", func(context.Context) error {
-		return cmp.Or(g.source.Fresh(g.Now()), daemon.CheckRecent(g.source.AsOf(), g.Now()))
+		if err := g.source.Fresh(g.Now()); err != nil {
+			return err
+		}
+		return daemon.CheckRecent(g.source.AsOf(), g.Now())
 	})
 	return nil
 }
@@ -199,14 +216,18 @@ func (g *Gateway) decide(ctx context.Context, p *mirror.Peer) (*mirror.Certifica
 // rereadRules takes the rules from the configuration file again, because a restart would close every connection.
 func (g *Gateway) rereadRules(context.Context) error {
 	cfg, err := ReadConfig(g.cfg.file)
-	if err == nil && !reflect.DeepEqual(&cfg.Rules, g.rules.Swap(&cfg.Rules)) {
+	if err != nil {
+		return err
+	}
+	old := g.rules.Swap(&cfg.Rules)
+	if !reflect.DeepEqual(&cfg.Rules, old) {
 		g.Log.Info("using the changed rules")
 		select {
 		case g.rulesChanged <- struct{}{}:
 		default:
 		}
 	}
-	return err
+	return nil
 }
 
 // runPart waits until the view has read the whole log once. It then runs a part, and starts it again after each

@@ -42,14 +42,26 @@ func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 	save := func(position uint64) error {
 		return durable.WriteFile(file, strconv.AppendUint(nil, position, 10), 0o666)
 	}
-	saved, err := os.ReadFile(file)
 	var from uint64
-	if errors.Is(err, fs.ErrNotExist) { // A new hook gets no notices of earlier changes.
-		err = g.view.Read(func(s *mirror.State) error { from = s.Size; return save(from) })
-	} else if err == nil {
-		from, err = strconv.ParseUint(string(saved), 10, 64)
+	saved, err := os.ReadFile(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // A new hook gets no notices of earlier changes.
+		err := g.view.Read(func(s *mirror.State) error {
+			from = s.Size
+			return save(from)
+		})
+		if err != nil {
+			return err
+		}
+	case err != nil:
+		return err
+	default:
+		if from, err = strconv.ParseUint(string(saved), 10, 64); err != nil {
+			return err
+		}
 	}
-	for err == nil {
+
+	for {
 		changed := g.view.Changed()
 		err = g.view.Read(func(s *mirror.State) error {
 			if s.LastChange < from {
@@ -61,16 +73,16 @@ func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 			from = s.Size
 			return save(from)
 		})
-		if err == nil {
-			working()
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-changed:
-			}
+		if err != nil {
+			return err
+		}
+		working()
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
 		}
 	}
-	return err
 }
 
 // notify runs the hook for the refused certificates that changed at or after a log index. It leaves out those that no
@@ -78,7 +90,10 @@ func (g *Gateway) watchHook(ctx context.Context, working func()) error {
 func (g *Gateway) notify(ctx context.Context, s *mirror.State, from uint64) error {
 	var input bytes.Buffer
 	for c, err := range s.Changes(from) {
-		if err := errors.Join(err, ctx.Err()); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		rules := *g.rules.Load()

@@ -557,8 +557,11 @@ func (g *Gateway) changedDIDs(size uint64, limit int) map[string]bool {
 			return nil // Changes could read millions of certificates.
 		}
 		for c, err := range s.Changes(size) {
-			if err != nil || limit == 0 {
+			if err != nil {
 				return err
+			}
+			if limit == 0 {
+				break
 			}
 			dids[c.DID] = true
 			limit--

@@ -78,14 +78,19 @@ func (p *tlsProxy) serve(port *daemon.Port, raw net.Conn) {
 	// Closing the TLS connection instead would wait for a peer that does not read.
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
 	c := &connection{end: end}
-	message := "refused a connection"
 	peer, err := onOwnStack(func() (*tls.Conn, error) { return p.handshake(ctx, c, raw) })
-	if err == nil {
-		port.Protect(raw)
-		message = "closed a connection"
-		err = p.forward(ctx, c, peer)
+	if err != nil {
+		end(err) // An earlier cause stays, here and below.
+		p.logEnd(ctx, "refused a connection", c, raw)
+		return
 	}
-	end(err) // An earlier cause stays.
+	port.Protect(raw)
+	end(p.forward(ctx, c, peer))
+	p.logEnd(ctx, "closed a connection", c, raw)
+}
+
+// logEnd logs why a connection's context has ended, unless one side has simply disconnected.
+func (p *tlsProxy) logEnd(ctx context.Context, message string, c *connection, raw net.Conn) {
 	cause := context.Cause(ctx)
 	attrs := []any{"address", raw.RemoteAddr().String()}
 	if c.peer.Hash != (ledger.Hash{}) {
@@ -144,14 +149,22 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 		// Closing with unread data would reset the connection, and the peer might never see the alert.
 		_ = raw.SetReadDeadline(time.Now().Add(alertTime))
 		_, _ = io.Copy(io.Discard, limited)
-	} else if err != nil && !probe {
-		err = reason.New(reason.PeerHandshakeFailed, "%.200v", err)
+		return nil, err
 	}
+	if err != nil && !probe {
+		return nil, reason.New(reason.PeerHandshakeFailed, "%.200v", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+
 	limited.lifted = true
-	if err == nil && p.g.cfg.Light {
-		err = p.admit(ctx, c)
+	if p.g.cfg.Light {
+		if err := p.admit(ctx, c); err != nil {
+			return nil, err
+		}
 	}
-	return peer, err
+	return peer, nil
 }
 
 // admit fills in a connection's certificate, and returns why the gateway refuses it.
