@@ -35,10 +35,13 @@ func (p *Peer) certificate(v *View) (*mirror.Certificate, error) {
 		return l.certificate, nil
 	}
 	c, err := v.Certificates.Lookup(p.Hash)
-	if c != nil && err == nil {
+	if err != nil {
+		return nil, err
+	}
+	if c != nil {
 		p.found.Store(&lookup{v, c})
 	}
-	return c, err
+	return c, nil
 }
 
 // NewPeer parses a chain. Only the first certificate counts: the members verified its signature when they published it,
@@ -118,19 +121,23 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 	if r.Outbound {
 		senders = v.Local
 	}
-	for _, err := range []error{
-		theirs.within(peerPLMNs), ours.within(v.Local), Claims{PLMNs: r.Offered}.within(senders),
-	} {
-		if err != nil {
-			return refusal(Refuse, reason.WrongPLMN, "%v", err)
-		}
+	if err := theirs.within(peerPLMNs); err != nil {
+		return refusal(Refuse, reason.WrongPLMN, "%v", err)
+	}
+	if err := ours.within(v.Local); err != nil {
+		return refusal(Refuse, reason.WrongPLMN, "%v", err)
+	}
+	offered := Claims{PLMNs: r.Offered}
+	if err := offered.within(senders); err != nil {
+		return refusal(Refuse, reason.WrongPLMN, "%v", err)
 	}
 	d = r.attribute(peer)
 	if d.Verdict != Allow {
 		return d
 	}
 	// A SEPP may serve several PLMNs. Each pair of them that the request names needs a link of its own.
-	named, locals := theirs.named(peerPLMNs, r.Kind), ours.named(v.Local, r.Kind)
+	named := theirs.named(peerPLMNs, r.Kind)
+	locals := ours.named(v.Local, r.Kind)
 	for _, p := range peerPLMNs {
 		if r.Resource != nil && r.Resource.Partner == p.Network() {
 			named = append(named, p)

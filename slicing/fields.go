@@ -148,10 +148,13 @@ func readPLMN(r *Request, value []byte) error {
 
 func readSUPI(r *Request, value []byte) (err error) {
 	r.supi, err = parseString(value)
+	if err != nil {
+		return err
+	}
 	if r.subscriber() != "" && r.supi != r.subscriber() {
 		r.unlisted = "a body about another subscriber than the path"
 	}
-	return err
+	return nil
 }
 
 func readSessionID(r *Request, value []byte) (err error) {
@@ -163,26 +166,34 @@ func readSessionID(r *Request, value []byte) (err error) {
 
 func readSlice(r *Request, value []byte) error {
 	slice, err := sliceOf(value)
+	if err != nil {
+		return err
+	}
 	r.Slices = append(r.Slices, slice)
-	return err
+	return nil
 }
 
 // readSelection reads a SliceInfoForPDUSession (3GPP TS 29.531 clause 6.1.6.2.11).
 func readSelection(r *Request, value []byte) error {
 	values, err := members(value, "sNssai", "homeSnssai", "roamingIndication")
-	if err == nil && values[1] != nil {
-		err = readSlice(r, values[1])
-	}
 	if err != nil {
 		return err
+	}
+	if values[1] != nil {
+		if err := readSlice(r, values[1]); err != nil {
+			return err
+		}
 	}
 	return readSlice(r, values[0])
 }
 
 func readContextFilter(r *Request, value []byte) error {
 	values, err := members(value, "snssaiList", "dnnList", "emergencyInd")
-	if err != nil || values[0] == nil {
+	if err != nil {
 		return err
+	}
+	if values[0] == nil {
+		return nil
 	}
 	return readSlices(r, values[0])
 }
@@ -191,18 +202,24 @@ func readContextFilter(r *Request, value []byte) error {
 // because an NRF might act on any one of them.
 func readCondition(r *Request, value []byte) error {
 	condition, err := parseObject(value)
+	if err != nil {
+		return err
+	}
 	if len(condition) == 1 && condition[0].name == "snssaiList" {
 		return readSlices(r, condition[0].value)
 	}
 	if len(condition) == 1 && (condition[0].name == "nfType" || condition[0].name == "serviceName") {
 		return readFunctions(r, condition[0].value)
 	}
-	return err
+	return nil
 }
 
 // readFunctions reads an NF type, or service names that are separated by spaces or commas.
 func readFunctions(r *Request, value []byte) error {
 	list, err := textOf(value)
+	if err != nil {
+		return err
+	}
 	allShared := true
 	for name := range strings.SplitSeq(strings.ReplaceAll(list, ",", " "), " ") {
 		service, operation, _ := strings.Cut(name, ":") // a scope may name an operation of the service
@@ -214,7 +231,7 @@ func readFunctions(r *Request, value []byte) error {
 	if allShared {
 		r.shared++
 	}
-	return err
+	return nil
 }
 
 // readDataSets reads the names of a subscriber's data sets, which are separated by commas.
@@ -279,8 +296,11 @@ func textOf(value []byte) (string, error) {
 // uriOf parses a URI. Its path may be relative.
 func uriOf(value []byte) (*url.URL, error) {
 	text, err := textOf(value)
-	u, errURL := url.Parse(text)
-	if err != nil || errURL != nil || u.User != nil || u.Fragment != "" ||
+	if err != nil {
+		return nil, errors.New("it is not a plain URL")
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.User != nil || u.Fragment != "" ||
 		u.Path != "" && !cleanPath("/"+strings.TrimPrefix(u.Path, "/")) {
 		return nil, errors.New("it is not a plain URL")
 	}
@@ -290,10 +310,11 @@ func uriOf(value []byte) (*url.URL, error) {
 // readFromURI reads a URI of the sender's own resource, which the receiver may call later.
 func readFromURI(r *Request, value []byte) error {
 	u, err := uriOf(value)
-	if err == nil {
-		r.From.URIs = append(r.From.URIs, NetworkOf(u.Hostname()))
+	if err != nil {
+		return err
 	}
-	return err
+	r.From.URIs = append(r.From.URIs, NetworkOf(u.Hostname()))
+	return nil
 }
 
 // readCallback reads a URI that the receiver will call. It must be in the sender's network.
@@ -313,10 +334,11 @@ func readCallback(r *Request, value []byte) error {
 // readNRF reads a URI to which an NRF forwards the request. It must be in the receiver's network.
 func readNRF(r *Request, value []byte) error {
 	u, err := uriOf(value)
-	if err == nil {
-		r.To.URIs = append(r.To.URIs, NetworkOf(u.Hostname()))
+	if err != nil {
+		return err
 	}
-	return err
+	r.To.URIs = append(r.To.URIs, NetworkOf(u.Hostname()))
+	return nil
 }
 
 func readIndication(r *Request, value []byte) error {
@@ -326,10 +348,13 @@ func readIndication(r *Request, value []byte) error {
 
 func readStatus(r *Request, value []byte) error {
 	status, err := parseObject(value)
+	if err != nil {
+		return err
+	}
 	r.released = slices.ContainsFunc(status, func(e element) bool {
 		return e.name == "resourceStatus" && string(e.value) == `"RELEASED"`
 	})
-	return err
+	return nil
 }
 
 // readGUAMI reads the identity of the sender's AMF, from which a UDM learns which network serves a subscriber.
@@ -348,16 +373,25 @@ func readBackupAMFs(r *Request, value []byte) error {
 	err := appendEach(&amfs, value, func(item []byte) ([][]byte, error) {
 		return members(item, "backupAmf", "guamiList")
 	})
+	if err != nil {
+		return err
+	}
 	for _, amf := range amfs {
-		err = errors.Join(err, readFromName(r, amf[0]))
+		if err := readFromName(r, amf[0]); err != nil {
+			return err
+		}
 		if amf[1] != nil {
-			err = errors.Join(err, appendEach(&guamis, amf[1], func(item []byte) ([]byte, error) { return item, nil }))
+			if err := appendEach(&guamis, amf[1], func(item []byte) ([]byte, error) { return item, nil }); err != nil {
+				return err
+			}
 		}
 	}
 	for _, guami := range guamis {
-		err = errors.Join(err, readGUAMI(r, guami))
+		if err := readGUAMI(r, guami); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 func readTokenSlices(r *Request, value []byte) error {
@@ -371,8 +405,11 @@ func readCapabilities(r *Request, value []byte) error {
 // readFromName reads a host name, or a serving network name such as "5G:mnc001.mcc001.3gppnetwork.org".
 func readFromName(r *Request, value []byte) error {
 	name, err := textOf(value)
+	if err != nil {
+		return err
+	}
 	r.From.Networks = append(r.From.Networks, NetworkOf(strings.TrimPrefix(name, "5G:")))
-	return err
+	return nil
 }
 
 func readSender(r *Request, value []byte) error {
@@ -388,10 +425,15 @@ func readPLMNSlices(r *Request, value []byte) error {
 	err := appendEach(&lists, value, func(item []byte) ([][]byte, error) {
 		return members(item, "plmnId", "sNssaiList")
 	})
-	for _, list := range lists {
-		err = errors.Join(err, readSlices(r, list[1]))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, list := range lists {
+		if err := readSlices(r, list[1]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // appendEach parses the items of an array, or else a single value.

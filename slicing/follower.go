@@ -2,7 +2,6 @@ package slicing
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -91,13 +90,19 @@ func (f *Follower) Monitor(d *daemon.Daemon) {
 	d.WatchDisk(string(f.cfg.Store))
 	d.Expires(func(context.Context) []daemon.Expiry { return f.View().Expiries(d.Now()) })
 	d.Check("view", func(context.Context) error {
-		return cmp.Or(f.View().Fresh(d.Now()), daemon.CheckRecent(f.AsOf(), d.Now()))
+		if err := f.View().Fresh(d.Now()); err != nil {
+			return err
+		}
+		return daemon.CheckRecent(f.AsOf(), d.Now())
 	})
 }
 
 // Update reads the log to its end once.
 func (f *Follower) Update(ctx context.Context) error {
-	return errors.Join(f.ledger.Sync(ctx), f.refresh())
+	syncErr := f.ledger.Sync(ctx)
+	// Local blocks, and the entries that were read before a failure, must take effect while the ledger is unreachable.
+	refreshErr := f.refresh()
+	return errors.Join(syncErr, refreshErr)
 }
 
 // Run follows the log and the store until ctx ends. It calls act after every change, and five times a second.
@@ -148,7 +153,8 @@ func (f *Follower) refresh() error {
 		f.revision = nil // the next refresh must read the records again, because no view has them yet
 		return err
 	}
-	if found := f.readTerms(); !changed && !found && maps.EqualFunc(blocked, f.blocked, time.Time.Equal) {
+	found := f.readTerms()
+	if !changed && !found && maps.EqualFunc(blocked, f.blocked, time.Time.Equal) {
 		v := *f.View()
 		v.AsOf = asOf
 		f.current.Store(&v)
@@ -177,17 +183,21 @@ func (f *Follower) readLedger() (changed bool, _ error) {
 	}
 	err := f.ledger.Read(func(s *mirror.State) error {
 		revision, err := s.Get(Name, []byte(keyRevision))
-		changed = f.revision == nil || !bytes.Equal(revision, f.revision)
-		if err != nil || !changed {
+		if err != nil {
 			return err
+		}
+		changed = f.revision == nil || !bytes.Equal(revision, f.revision)
+		if !changed {
+			return nil
 		}
 		if f.anchors, err = readAnchors(s); err != nil {
 			return err
 		}
-		if f.links, err = readLinks(s, ours); err == nil {
-			f.revision = revision
+		if f.links, err = readLinks(s, ours); err != nil {
+			return err
 		}
-		return err
+		f.revision = revision
+		return nil
 	})
 	return changed, err
 }
@@ -198,19 +208,30 @@ func (f *Follower) readTerms() (found bool) {
 		if f.terms[l.ID] != nil {
 			continue
 		}
-		offer, err := f.cfg.Store.Get(l.ID)
-		if err == nil && (offer.Terms.Visited != l.Visited.PLMN || offer.Terms.Home != l.Home.PLMN) {
-			err = reason.New(reason.OfferInvalid, "the terms are for other PLMNs than the link")
+		terms, err := f.storedTerms(l)
+		if err != nil {
+			if !errors.Is(err, fs.ErrNotExist) && !f.broken[l.ID] {
+				f.cfg.Log.Error("cannot use the terms of a link", "link", l.ID, "error", err)
+				f.broken[l.ID] = true
+			}
+			continue
 		}
-		if err == nil {
-			f.terms[l.ID] = new(offer.Terms)
-			found = true
-		} else if !errors.Is(err, fs.ErrNotExist) && !f.broken[l.ID] {
-			f.cfg.Log.Error("cannot use the terms of a link", "link", l.ID, "error", err)
-			f.broken[l.ID] = true
-		}
+		f.terms[l.ID] = terms
+		found = true
 	}
 	return found
+}
+
+// storedTerms reads a link's terms from the store. The error wraps fs.ErrNotExist if the store has none.
+func (f *Follower) storedTerms(l *Link) (*Terms, error) {
+	offer, err := f.cfg.Store.Get(l.ID)
+	if err != nil {
+		return nil, err
+	}
+	if offer.Terms.Visited != l.Visited.PLMN || offer.Terms.Home != l.Home.PLMN {
+		return nil, reason.New(reason.OfferInvalid, "the terms are for other PLMNs than the link")
+	}
+	return new(offer.Terms), nil
 }
 
 // newest looks certificates up in the newest state of the ledger.

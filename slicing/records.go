@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -77,8 +76,11 @@ func recordsOf(s *mirror.State) getter {
 // load decodes a record into v and reports whether it exists.
 func load(get getter, key []byte, v any) (bool, error) {
 	value, err := get(key)
-	if err != nil || value == nil {
+	if err != nil {
 		return false, err
+	}
+	if value == nil {
+		return false, nil
 	}
 	return true, cbor.Unmarshal(value, v)
 }
@@ -166,8 +168,11 @@ func (r recorder) registerKey(owner ledger.OrgID, spki []byte) error {
 	}
 	id := ledger.Sum(spki)
 	earlier, err := r.Get(key(keyOwner, id[:]))
-	if earlier != nil || err != nil {
+	if err != nil {
 		return err
+	}
+	if earlier != nil {
+		return nil
 	}
 	return r.put(key(keyOwner, id[:]), keyRecord{Owner: owner, Index: r.entry.Index})
 }
@@ -186,12 +191,14 @@ func (r recorder) registerCA(ca *ledger.CA) error {
 	for _, id := range ca.Namespaces {
 		var n namespaceRecord
 		found, err := load(r.Get, key(keyNamespace, id[:]), &n)
-		if found && err == nil && r.entry.Op.Effects.Time > n.Due {
-			n.Owner = ca.Owner // the members have just checked that
-			err = r.put(key(keyNamespace, id[:]), n)
-		}
 		if err != nil {
 			return err
+		}
+		if found && r.entry.Op.Effects.Time > n.Due {
+			n.Owner = ca.Owner // the members have just checked that
+			if err := r.put(key(keyNamespace, id[:]), n); err != nil {
+				return err
+			}
 		}
 	}
 	hash := ledger.Sum(ca.Certificate)
@@ -201,8 +208,12 @@ func (r recorder) registerCA(ca *ledger.CA) error {
 // disown records that a namespace ends or gets a new owner.
 func (r recorder) disown(id ledger.OrgID, due ledger.Millis) error {
 	var n namespaceRecord
-	if found, err := load(r.Get, key(keyNamespace, id[:]), &n); !found || err != nil {
+	found, err := load(r.Get, key(keyNamespace, id[:]), &n)
+	if err != nil {
 		return err
+	}
+	if !found {
+		return nil
 	}
 	return r.put(key(keyNamespace, id[:]), namespaceRecord{Value: n.Value, Due: max(due, n.Due)})
 }
@@ -242,8 +253,11 @@ func (r recorder) propose(p *ledger.Propose) error {
 func (r recorder) approve(proposal uint64) error {
 	var p proposalRecord
 	found, err := load(r.Get, proposalKey(proposal), &p)
-	if !found || err != nil {
+	if err != nil {
 		return err
+	}
+	if !found {
+		return nil
 	}
 	for _, id := range p.Ended { // Such a proposal has no activation delay.
 		if err := r.put(key(keyEnded, id[:]), r.entry.Op.Effects.Time); err != nil {
@@ -251,12 +265,16 @@ func (r recorder) approve(proposal uint64) error {
 		}
 	}
 	for id, n := range p.Created {
-		err = errors.Join(err, r.put(key(keyNamespace, id[:]), n))
+		if err := r.put(key(keyNamespace, id[:]), n); err != nil {
+			return err
+		}
 	}
 	for _, id := range p.Changed {
-		err = errors.Join(err, r.disown(id, r.entry.Op.Effects.Time+p.Delay))
+		if err := r.disown(id, r.entry.Op.Effects.Time+p.Delay); err != nil {
+			return err
+		}
 	}
-	return errors.Join(err, r.Delete(proposalKey(proposal)))
+	return r.Delete(proposalKey(proposal))
 }
 
 // revocationsOf returns the bulk revocations that have disabled a key, alone or with its organisation. The end of the
@@ -289,16 +307,16 @@ func revocationsOf(s *mirror.State, id []byte) ([]revocationRecord, error) {
 // readAnchors returns the anchors that the PKI still supports.
 func readAnchors(s *mirror.State) (anchors []*Anchor, err error) {
 	for record, err := range s.Scan(Name, []byte(keyValue+"anchor/")) {
+		if err != nil {
+			return nil, fmt.Errorf("reading an anchor: %w", err)
+		}
 		var stored struct {
 			PLMN         string   `cbor:"plmn"`
 			Organisation string   `cbor:"organisation"`
 			CA           []byte   `cbor:"ca"`
 			Above        [][]byte `cbor:"above"`
 		}
-		if err == nil {
-			err = cbor.Unmarshal(record.Value, &stored)
-		}
-		if err != nil {
+		if err := cbor.Unmarshal(record.Value, &stored); err != nil {
 			return nil, fmt.Errorf("reading an anchor: %w", err)
 		}
 		// One operator's bad certificate must not stop the others' traffic.
@@ -310,9 +328,11 @@ func readAnchors(s *mirror.State) (anchors []*Anchor, err error) {
 		if a.PLMN, err = ParsePLMN(stored.PLMN); err != nil || len(a.Chain) == 0 {
 			continue
 		}
-		if ok, err := supported(s, a); err != nil {
+		ok, err := supported(s, a)
+		if err != nil {
 			return nil, err
-		} else if ok {
+		}
+		if ok {
 			anchors = append(anchors, a)
 		}
 	}
@@ -336,19 +356,26 @@ func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
 func supported(s *mirror.State, a *Anchor) (bool, error) {
 	var ca caRecord
 	found, err := load(recordsOf(s), key(keyCA, a.Hash[:]), &ca)
-	if !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
+	if err != nil {
 		return false, err
+	}
+	if !found || s.Organisation(ca.Owner) != a.Organisation {
+		return false, nil
 	}
 	keyID := ledger.Sum(a.Chain[0].RawSubjectPublicKeyInfo)
-	if revocations, err := revocationsOf(s, keyID[:]); len(revocations) > 0 || err != nil {
+	revocations, err := revocationsOf(s, keyID[:])
+	if err != nil {
 		return false, err
 	}
+	if len(revocations) > 0 {
+		return false, nil
+	}
 	for record, err := range s.Scan(Name, []byte(keyNamespace)) {
-		var n namespaceRecord
-		if err == nil {
-			err = cbor.Unmarshal(record.Value, &n)
-		}
 		if err != nil {
+			return false, err
+		}
+		var n namespaceRecord
+		if err := cbor.Unmarshal(record.Value, &n); err != nil {
 			return false, err
 		}
 		listed := slices.ContainsFunc(ca.Namespaces, func(id ledger.OrgID) bool {
@@ -369,6 +396,9 @@ func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err err
 		Key          []byte `cbor:"key"`
 	}
 	for record, err := range s.Scan(Name, []byte(keyValue+"link/")) {
+		if err != nil {
+			return nil, fmt.Errorf("reading a link: %w", err)
+		}
 		var stored struct {
 			ID          ID       `cbor:"id"`
 			Visited     party    `cbor:"visited"`
@@ -378,10 +408,7 @@ func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err err
 			Ended       bool     `cbor:"ended"`
 			SuspendedBy []string `cbor:"suspended_by"`
 		}
-		if err == nil {
-			err = cbor.Unmarshal(record.Value, &stored)
-		}
-		if err != nil {
+		if err := cbor.Unmarshal(record.Value, &stored); err != nil {
 			return nil, fmt.Errorf("reading a link: %w", err)
 		}
 		l := &Link{

@@ -210,11 +210,13 @@ func (r *Request) parseDiscovery(h http.Header) error {
 		}
 		parameters = append(parameters, element{f.name, []byte(value)})
 	}
-	err := r.take("header", formFields, parameters)
+	if err := r.take("header", formFields, parameters); err != nil {
+		return err
+	}
 	if !r.delegated {
 		r.unlisted = "" // RemoveRouting removes the headers.
 	}
-	return err
+	return nil
 }
 
 // parseToken reads the claims of an access token (3GPP TS 29.510 clause 6.3.5.2.4). The producer checks its signature.
@@ -292,10 +294,12 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 	if r.Kind == Handshake {
 		return r.take("body", handshakeFields, members)
 	}
-	err = r.take("body", bodyFields, members)
+	if err := r.take("body", bodyFields, members); err != nil {
+		return err
+	}
 	r.releasing = r.releasing &&
 		!slices.ContainsFunc(members, func(e element) bool { return !slices.Contains(releaseMembers, e.name) })
-	return err
+	return nil
 }
 
 // parsePatch reads a JSON Patch. It may only prolong a subscription (3GPP TS 29.510 clause 5.2.2.5.6).
@@ -360,20 +364,21 @@ func parseMultipart(parameters map[string]string, body []byte) (root []byte, _ e
 		if err == io.EOF && n > 0 && bytes.Count(body, []byte("--"+parameters["boundary"])) == n+1 {
 			return root, nil
 		}
-		var data []byte
-		if err == nil {
-			data, err = io.ReadAll(part)
+		if err != nil {
+			return nil, errors.New("the multipart structure is broken")
 		}
+		data, err := io.ReadAll(part)
 		if err != nil || len(part.Header["Content-Type"]) != 1 {
 			return nil, errors.New("the multipart structure is broken")
 		}
 		// Some receivers search the whole header for a media type, including its parameters.
 		contentType := strings.ToLower(part.Header.Get("Content-Type"))
 		media, _, err := parseMediaType(contentType)
+		if err != nil {
+			return nil, err
+		}
 		start, named := parameters["start"]
 		switch encoding := part.Header.Get("Content-Transfer-Encoding"); {
-		case err != nil:
-			return nil, err
 		case encoding != "" && encoding != "binary" && encoding != "8bit" || part.Header.Get("Content-Encoding") != "":
 			return nil, errors.New("an encoded part is not supported")
 		case n > 0 && (strings.Contains(contentType, "json") || strings.Contains(contentType, "multipart/")):

@@ -31,11 +31,12 @@ func (s Store) Get(id ID) (*Offer, error) {
 		return nil, err
 	}
 	offer, err := ParseOffer(data)
-	if err == nil && offer.ID != id {
-		err = reason.New(reason.OfferInvalid, "it belongs to link %s", offer.ID.Short())
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.termsFile(id), err)
+	}
+	if offer.ID != id {
+		return nil, fmt.Errorf("%s: %w", s.termsFile(id),
+			reason.New(reason.OfferInvalid, "it belongs to link %s", offer.ID.Short()))
 	}
 	return offer, nil
 }
@@ -53,7 +54,7 @@ func (s Store) Resolve(text string) (id ID, err error) {
 	for candidate := range stored {
 		if text != "" && strings.HasPrefix(candidate.String(), text) {
 			id = candidate
-			matches = matches + 1
+			matches++
 		}
 	}
 	if matches != 1 {
@@ -82,13 +83,16 @@ func (s Store) Unblock(id ID) error {
 // blocked returns the time of each local block.
 func (s Store) blocked() (map[ID]time.Time, error) {
 	entries, err := s.list("blocked")
+	if err != nil {
+		return nil, err
+	}
 	since := map[ID]time.Time{}
 	for id, entry := range entries {
 		if info, err := entry.Info(); err == nil {
 			since[id] = info.ModTime()
 		}
 	}
-	return since, err
+	return since, nil
 }
 
 // list returns the files in a subdirectory that are named after a link.

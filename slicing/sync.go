@@ -128,7 +128,8 @@ func (s *Sync) HookErr() error {
 	return nil
 }
 
-// write removes files before it writes any, so that a full disk cannot keep a partner trusted.
+// write removes files before it writes any, so that a full disk cannot keep a partner trusted. For the same reason, it
+// goes on with the other files after a failure.
 func (s *Sync) write(files map[string][]byte) error {
 	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 		return err

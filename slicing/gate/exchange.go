@@ -47,18 +47,25 @@ type exchange struct {
 func (g *Gate) read(w http.ResponseWriter, h *http.Request, c *connection, m *memory) *exchange {
 	growStack(0)
 	x := &exchange{gate: g, incoming: h}
-	var err error
-	if x.body, err = m.read(h.Body, h.ContentLength, slicing.MaxBody); err == nil {
-		x.request, err = slicing.ParseRequest(h, x.body)
-	} else if _, refused := reason.CodeOf(err); !refused {
-		err = reason.New(reason.SBIMalformed, "the body is incomplete")
-	}
-	if err != nil {
+	if err := x.parse(m); err != nil {
 		g.report("request", c, err, true)
 		writeProblem(w, err)
 		return nil
 	}
 	return x
+}
+
+// parse reads the incoming request's body within an allowance, which may be nil, and parses the request.
+func (x *exchange) parse(m *memory) (err error) {
+	x.body, err = m.read(x.incoming.Body, x.incoming.ContentLength, slicing.MaxBody)
+	if err != nil {
+		if _, refused := reason.CodeOf(err); refused {
+			return err
+		}
+		return reason.New(reason.SBIMalformed, "the body is incomplete")
+	}
+	x.request, err = slicing.ParseRequest(x.incoming, x.body)
+	return err
 }
 
 // growStack grows the stack of a request's new goroutine in one step, while it has few frames to copy. Otherwise it
@@ -82,7 +89,8 @@ func readBody(from io.Reader, length, limit int64) ([]byte, error) {
 func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL) (err error) {
 	g := x.gate
 	r := x.request
-	x.connection, x.observed = c, g.tolerates(c, slicing.Decision{})
+	x.connection = c
+	x.observed = g.tolerates(c, slicing.Decision{})
 	if err := x.decide(); err != nil {
 		return err
 	}
@@ -102,17 +110,23 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 		limit := g.partner(created.Partner).maxRecords()
 		if done := g.records.reserve(created, limit); done != nil {
 			defer done()
-		} else if created, err = nil, x.refuse("request", reason.New(reason.TooManyResources, "the limit is %d",
-			limit)); err != nil {
+		} else {
+			if err := x.refuse("request", reason.New(reason.TooManyResources, "the limit is %d", limit)); err != nil {
+				return err
+			}
+			created = nil // The partner is only observed, so its request passes without a record.
+		}
+	}
+
+	sendErr := x.send(transport, to)
+	if created != nil && created.Name != nil { // The SMF may have dropped the old sessions although the request failed.
+		succeeded := sendErr == nil && x.answer.StatusCode/100 == 2
+		if err := x.closeReplaced(created, succeeded); err != nil {
 			return err
 		}
 	}
-	err = x.send(transport, to)
-	if created != nil && created.Name != nil {
-		err = cmp.Or(x.closeReplaced(created, err == nil && x.answer.StatusCode/100 == 2), err)
-	}
-	if err != nil {
-		return err
+	if sendErr != nil {
+		return sendErr
 	}
 	if r.Outbound && x.leadsElsewhere() {
 		err := x.refuse("response",
@@ -162,16 +176,20 @@ func (x *exchange) decide() (err error) {
 			return tried < maxCandidates &&
 				(x.record.Session || slicing.Decide(v, peer, r, now).Verdict != slicing.Allow)
 		})
+		if err != nil {
+			return x.broken(err)
+		}
 	}
-	if err == nil && !r.Callback && (r.Kind == slicing.Use || r.Kind == slicing.Release) {
+	if !r.Callback && (r.Kind == slicing.Use || r.Kind == slicing.Release) {
 		x.record, err = g.records.get(resourceKey(r.Outbound, r.ResourceAddress()))
+		if err != nil {
+			return x.broken(err)
+		}
 		if x.record != nil && !x.record.Replaced {
 			r.Resource = &x.record.Resource
 		}
 	}
-	if err != nil {
-		return x.broken(err)
-	}
+
 	d := slicing.Decide(v, peer, r, now)
 	if d.Verdict == slicing.Allow && !g.matchesN32c(peer, r) {
 		d = slicing.Decision{
@@ -188,9 +206,11 @@ func (x *exchange) decide() (err error) {
 		}
 	}
 	if d.Verdict == slicing.Allow {
-		if lost, err := x.lost(); err != nil && !x.observed {
+		lost, err := x.lost()
+		if err != nil && !x.observed {
 			return err
-		} else if lost {
+		}
+		if lost {
 			d = slicing.Decision{
 				Verdict: slicing.Refuse,
 				Code:    reason.ResourceUnknown,
@@ -337,7 +357,7 @@ func (x *exchange) closeReplaced(created *record, succeeded bool) (err error) {
 			next.Replaced = true
 			next.Brief = true
 			next.Used = created.Used
-			err = errors.Join(s.replace(old.key, old, &next), s.sync())
+			err = s.replaceDurably(old.key, old, &next)
 		}
 		return err == nil
 	})
@@ -363,9 +383,9 @@ func (x *exchange) settle(created *record) (err error) {
 		location := &r.URL
 		if x.incoming.Method != http.MethodPut {
 			location, err = r.URL.Parse(x.answer.Header.Get("Location"))
-		}
-		if err != nil || x.incoming.Method != http.MethodPut && location.Path == r.URL.Path {
-			return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing or malformed"))
+			if err != nil || location.Path == r.URL.Path {
+				return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing or malformed"))
+			}
 		}
 		if created.Session && !r.Outbound {
 			created.SMF, err = x.noteSMF(x.answer.Header, x.answerBody, slicing.Address(location), created.Created)
@@ -373,24 +393,23 @@ func (x *exchange) settle(created *record) (err error) {
 				return err
 			}
 		}
-		err = s.replace(resourceKey(r.Outbound, slicing.Address(location)), nil, created)
+		return x.broken(s.replaceDurably(resourceKey(r.Outbound, slicing.Address(location)), nil, created))
 	case x.record == nil || x.record.key == "":
 		return nil
 	case r.Kind == slicing.Release && !r.Callback && (succeeded || x.answer.StatusCode == http.StatusNotFound):
-		err = s.replace(x.record.key, x.record, nil)
+		return x.broken(s.replaceDurably(x.record.key, x.record, nil))
 	case r.Kind == slicing.Release:
 		return x.forgetReleased()
 	case succeeded && (moved || now.Sub(time.Unix(x.record.Used, 0)) > 24*time.Hour):
 		next := *x.record
 		next.Used = now.Unix()
 		if moved {
-			next.Callbacks, next.SMF = x.callbacks(), cmp.Or(x.smf, next.SMF)
+			next.Callbacks = x.callbacks()
+			next.SMF = cmp.Or(x.smf, next.SMF)
 		}
-		err = s.replace(next.key, x.record, &next)
-	default:
-		return nil
+		return x.broken(s.replaceDurably(next.key, x.record, &next))
 	}
-	return x.broken(errors.Join(err, s.sync()))
+	return nil
 }
 
 // forgetReleased closes the way to what the sender has ended on its own side. That does not depend on the answer,
@@ -409,12 +428,15 @@ func (x *exchange) forgetReleased() error {
 	}
 	// The resource stays, so that the sender can try again, but its callbacks go.
 	old, err := s.get(resourceKey(r.Outbound, r.ResourceAddress()))
-	if old != nil && err == nil {
-		next := *old
-		next.Callbacks = nil
-		err = errors.Join(s.replace(old.key, old, &next), s.sync())
+	if err != nil {
+		return x.broken(err)
 	}
-	return x.broken(err)
+	if old == nil {
+		return nil
+	}
+	next := *old
+	next.Callbacks = nil
+	return x.broken(s.replaceDurably(old.key, old, &next))
 }
 
 // finish writes the answer, or else the error.

@@ -80,7 +80,8 @@ func (f *File) Check() (err error) {
 	if err != nil {
 		return fmt.Errorf("inside_ca: %w", err)
 	}
-	f.Config.Inside, f.Config.Records = poolOf(inside), filepath.Join(f.Path(f.State), "records")
+	f.Config.Inside = poolOf(inside)
+	f.Config.Records = filepath.Join(f.Path(f.State), "records")
 	return f.checkPartners()
 }
 
@@ -111,12 +112,15 @@ func (f *File) Watch(g *Gate) {
 	current := f.Config.Partners
 	reread := func(context.Context) error {
 		next, err := ReadConfig(f.name)
-		if err == nil && !reflect.DeepEqual(current, next.Config.Partners) {
+		if err != nil {
+			return err
+		}
+		if !reflect.DeepEqual(current, next.Config.Partners) {
 			current = next.Config.Partners
 			g.SetPartners(current)
 			g.daemon.Log.Info("using the changed partners", "partners", len(current))
 		}
-		return err
+		return nil
 	}
 	g.daemon.Go(func(ctx context.Context) { daemon.Every(ctx, g.daemon.Log, "read the partners", time.Second, reread) })
 }
@@ -139,12 +143,13 @@ func (f *File) checkSides() (err error) {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	if f.Config.Upstream, err = parseUpstream("upstream", f.Upstream); err == nil {
-		f.Config.UpstreamN32F, err = parseUpstream("upstream_n32f", f.UpstreamN32F)
+	if f.Config.Upstream, err = parseUpstream("upstream", f.Upstream); err != nil {
+		return err
 	}
-	if err == nil {
-		f.Config.NRF, err = parseUpstream("nrf", f.NRF)
+	if f.Config.UpstreamN32F, err = parseUpstream("upstream_n32f", f.UpstreamN32F); err != nil {
+		return err
 	}
+	f.Config.NRF, err = parseUpstream("nrf", f.NRF)
 	return err
 }
 

@@ -144,7 +144,13 @@ func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
 			return records.sweep(ctx, d.Now())
 		})
 	})
-	return g, errors.Join(g.listenInbound(), g.listenOutbound())
+	if err := g.listenInbound(); err != nil {
+		return nil, err
+	}
+	if err := g.listenOutbound(); err != nil {
+		return nil, err
+	}
+	return g, nil
 }
 
 func http2Only() *http.Protocols {
@@ -188,8 +194,9 @@ func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKey
 	if d.Verdict == slicing.Allow {
 		return nil
 	}
-	g.report("handshake", c, d.Err(), !g.tolerates(c, d))
-	if g.tolerates(c, d) {
+	tolerated := g.tolerates(c, d)
+	g.report("handshake", c, d.Err(), !tolerated)
+	if tolerated {
 		return nil
 	}
 	return d.Err()
@@ -201,7 +208,9 @@ func (g *Gate) matchesN32c(peer *slicing.Peer, r *slicing.Request) bool {
 	for _, n := range peer.Networks {
 		if r.Kind.N32c() {
 			g.n32c.Store(n, peer.Networks)
-		} else if named, ok := g.n32c.Load(n); ok {
+			continue
+		}
+		if named, ok := g.n32c.Load(n); ok {
 			if slices.ContainsFunc(peer.Networks, func(n slicing.Network) bool {
 				return !slices.Contains(named.([]slicing.Network), n)
 			}) {

@@ -101,11 +101,12 @@ type oneConnection struct {
 	address net.Addr
 }
 
-func (l *oneConnection) Accept() (conn net.Conn, err error) {
-	conn, l.conn = l.conn, nil
-	if conn == nil {
+func (l *oneConnection) Accept() (net.Conn, error) {
+	if l.conn == nil {
 		return nil, net.ErrClosed
 	}
+	conn := l.conn
+	l.conn = nil
 	return conn, nil
 }
 

@@ -53,9 +53,10 @@ func (m *memory) read(from io.Reader, length, limit int64) ([]byte, error) {
 	if err := m.hold(maxHeader + expected); err != nil {
 		return nil, err
 	}
+	// The caller gets the body with an error too, so that it can tell that the body is over the limit.
 	body, err := readBody(from, length, limit)
-	if err == nil {
-		err = m.hold(maxHeader + parsedSize*int64(len(body)))
+	if err != nil {
+		return body, err
 	}
-	return body, err
+	return body, m.hold(maxHeader + parsedSize*int64(len(body)))
 }

@@ -38,10 +38,13 @@ func (g *Gate) listenOutbound() (err error) {
 			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: g.cfg.Inside}
 	}
 	g.OutboundAddr, err = g.daemon.Listen(l, http.HandlerFunc(g.serveOutbound))
+	if err != nil {
+		return err
+	}
 	if address, ok := g.OutboundAddr.(*net.TCPAddr); ok && l.TLS == nil && !address.IP.IsLoopback() {
 		return errors.New("the outbound listener needs a loopback address, or the CAs that authenticate the SEPP")
 	}
-	return err
+	return nil
 }
 
 func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {

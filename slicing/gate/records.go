@@ -99,7 +99,11 @@ func openRecords(dir string, log *slog.Logger) (*records, error) {
 		return nil, err
 	}
 	s := &records{db: db, counts: map[slicing.Network]uint64{}, pending: map[key]*record{}}
-	if err := s.each("r", func(r *record) bool { s.counts[r.Partner]++; return true }); err != nil {
+	err = s.each("r", func(r *record) bool {
+		s.counts[r.Partner]++
+		return true
+	})
+	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return s, nil
@@ -198,8 +202,11 @@ func (s *records) replace(k key, expected, next *record) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, err := s.get(k)
-	if err != nil || expected != nil && (old == nil || old.Created != expected.Created) {
+	if err != nil {
 		return err
+	}
+	if expected != nil && (old == nil || old.Created != expected.Created) {
+		return nil
 	}
 	b := s.db.NewBatch() // its methods fail only if it has an index
 	defer b.Close()
@@ -227,6 +234,14 @@ func (s *records) replace(k key, expected, next *record) (err error) {
 	return nil
 }
 
+// replaceDurably is like replace, but returns only when the change is on the disk.
+func (s *records) replaceDurably(k key, expected, next *record) error {
+	if err := s.replace(k, expected, next); err != nil {
+		return err
+	}
+	return s.sync()
+}
+
 // sync makes all earlier changes durable. Concurrent calls share one write to the disk.
 func (s *records) sync() error { return s.db.LogData(nil, pebble.Sync) }
 
@@ -238,7 +253,7 @@ func (s *records) removeIf(ctx context.Context, prefix key, stale func(*record) 
 		}
 		return err == nil && ctx.Err() == nil
 	})
-	return errors.Join(err, errEach, s.sync())
+	return errors.Join(err, errEach, s.sync()) // The removals before a failure must be durable too.
 }
 
 // sweep removes the records whose release the gate has not seen.

@@ -4,7 +4,6 @@ package gate
 // their addresses to sessions that the gate never sees. Nothing that a partner says counts here.
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -35,12 +34,15 @@ func (m *smf) keys() [3]key {
 
 func (s *records) timesOf(m *smf) (times [3]int64, _ error) {
 	for i, k := range m.keys() {
-		if value, closer, err := s.db.Get([]byte(k)); err == nil {
-			times[i], _ = binary.Varint(value)
-			closer.Close()
-		} else if !errors.Is(err, pebble.ErrNotFound) {
+		value, closer, err := s.db.Get([]byte(k))
+		if errors.Is(err, pebble.ErrNotFound) {
+			continue
+		}
+		if err != nil {
 			return times, err
 		}
+		times[i], _ = binary.Varint(value)
+		closer.Close()
 	}
 	return times, nil
 }
@@ -58,16 +60,22 @@ func (x *exchange) noteSMF(h http.Header, body []byte, address string, sent int6
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, err := s.timesOf(m)
+	if err != nil {
+		return nil, x.broken(err)
+	}
 	next := [3]int64{0, sent, started}
-	if now := x.gate.daemon.Now().UnixNano(); old[1] == 0 {
-		next[0], next[1] = now, now
+	if old[1] == 0 {
+		now := x.gate.daemon.Now().UnixNano()
+		next = [3]int64{now, now, started}
 	}
 	for i, k := range m.keys() {
-		if err == nil && next[i] > old[i] {
-			err = s.db.Set([]byte(k), binary.AppendVarint(nil, next[i]), pebble.NoSync)
+		if next[i] > old[i] {
+			if err := s.db.Set([]byte(k), binary.AppendVarint(nil, next[i]), pebble.NoSync); err != nil {
+				return nil, x.broken(err)
+			}
 		}
 	}
-	return m, x.broken(err)
+	return m, nil
 }
 
 // lost reports whether the SMF that a partner's request goes to has restarted since it created the session. Instances
@@ -79,8 +87,14 @@ func (x *exchange) lost() (bool, error) {
 	g := x.gate
 	m := x.record.SMF
 	times, err := g.records.timesOf(m)
-	if lost := times[0] > times[1] || times[2] > m.Since; lost || err != nil || g.cfg.NRF == nil {
-		return lost, x.broken(err)
+	if err != nil {
+		return false, x.broken(err)
+	}
+	if times[0] > times[1] || times[2] > m.Since {
+		return true, nil
+	}
+	if g.cfg.NRF == nil {
+		return false, nil
 	}
 	lost, err := g.askNRF(x.incoming.Context(), m)
 	if err != nil {
@@ -111,6 +125,11 @@ func (g *Gate) askNRF(ctx context.Context, m *smf) (lost bool, _ error) {
 		RecoveryTime time.Time
 	}
 	body, err := readBody(answer.Body, answer.ContentLength, maxAnswer)
-	err = cmp.Or(err, json.Unmarshal(body, &profile))
-	return profile.NFStatus == "SUSPENDED" || profile.RecoveryTime.After(time.Unix(0, m.Since)), err
+	if err != nil {
+		return false, err
+	}
+	if err := json.Unmarshal(body, &profile); err != nil {
+		return false, err
+	}
+	return profile.NFStatus == "SUSPENDED" || profile.RecoveryTime.After(time.Unix(0, m.Since)), nil
 }
