@@ -2,9 +2,11 @@ package archtest
 
 import (
 	"cmp"
+	"go/ast"
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -79,6 +81,60 @@ func TestTour(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestCitedTests checks that every test that a page below docs names exists, so that a renamed or deleted test does not
+// leave a defence in the threat model without one.
+func TestCitedTests(t *testing.T) {
+	enterRoot(t)
+	declared := declaredTests(t)
+	citation := regexp.MustCompile("`((?:[\\w/]+\\.)?Test[A-Z]\\w*|TestScripts/[\\w-]+|test_\\w+)`")
+	cited := 0
+	err := filepath.WalkDir("docs", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(name) != ".md" {
+			return err
+		}
+		text := string(testkit.Must(os.ReadFile(name)))
+		for _, m := range citation.FindAllStringSubmatch(text, -1) {
+			cited++
+			if !declared[m[1]] {
+				t.Errorf("%s names the test %s, which does not exist", name, m[1])
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cited == 0 {
+		t.Error("no page names a test")
+	}
+}
+
+// declaredTests returns the names by which a page can cite a test. A Go test is "TestName" or "directory.TestName", a
+// test script is "TestScripts/name", and a contract's test is "test_name".
+func declaredTests(t *testing.T) map[string]bool {
+	declared := map[string]bool{}
+	for _, file := range sources(t) {
+		for _, declaration := range file.syntax.Decls {
+			function, ok := declaration.(*ast.FuncDecl)
+			if ok && strings.HasPrefix(function.Name.Name, "Test") {
+				declared[function.Name.Name] = true
+				declared[path.Dir(file.name)+"."+function.Name.Name] = true
+			}
+		}
+	}
+	for _, name := range testkit.Must(filepath.Glob("e2e/scripts/testdata/script/*.txtar")) {
+		declared["TestScripts/"+strings.TrimSuffix(filepath.Base(name), ".txtar")] = true
+	}
+	definition := regexp.MustCompile(`(?m)^def (test_\w+)`)
+	for _, name := range testkit.Must(filepath.Glob("*/*/*_test.star")) {
+		text := string(testkit.Must(os.ReadFile(name)))
+		for _, m := range definition.FindAllStringSubmatch(text, -1) {
+			declared[m[1]] = true
+		}
+	}
+	return declared
 }
 
 // TestDependencies checks that docs/reference/dependencies.md lists exactly the modules that go.mod requires directly.
