@@ -29,15 +29,16 @@ type account struct {
 
 // accountPages serves the pages on which a person manages their keys, consents and browsers.
 type accountPages struct {
-	cfg       *Config
-	pages     *pages.Renderer
-	sessions  *sessions
-	passkeys  *relyingParty
-	cookies   *cookies
-	responder *responder
-	notices   *logoutQueue
-	browsers  *browsers
-	prompter  *prompter
+	cfg            *Config
+	pages          *pages.Renderer
+	sessions       *sessions
+	approvalLimits *approvalLimits
+	passkeys       *relyingParty
+	cookies        *cookies
+	responder      *responder
+	notices        *logoutQueue
+	browsers       *browsers
+	prompter       *prompter
 
 	wallets *credential.Issuer // nil unless ServeWallets was called
 }
@@ -105,7 +106,7 @@ func (p *accountPages) changing(change accountChange) handler {
 		if err != nil {
 			return err
 		}
-		if err := p.sessions.countApproval(a.key.ID()); err != nil { // Most changes write to the ledger.
+		if err := p.approvalLimits.count(a.key.ID()); err != nil { // Most changes write to the ledger.
 			return err
 		}
 		if err := change(audittrail.WithActor(r.Context(), "person:"+a.person.DID), r, a); err != nil {
@@ -377,14 +378,14 @@ func (p *accountPages) finishRegistration(w http.ResponseWriter, r *http.Request
 	s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient})
 	s.DID = a.person.DID
 	s.NewKey = &pendingKey{Passkey: *passkey, Version: a.person.Version}
-	method := methodPhone
+	q := prompt{Method: methodPhone, sender: appSender(accountClient)}
 	if a.key.Kind == login.Passkey {
-		method = methodPasskey
+		q.Method = methodPasskey
 	}
 	if err := p.cookies.bind(w, r, s); err != nil {
 		return err
 	}
-	if err := p.prompter.askPerson(r.Context(), s, method, a.person.Phone, nil); err != nil {
+	if err := p.prompter.askPerson(r.Context(), s, q, addressee{number: a.person.Phone}); err != nil {
 		return err
 	}
 	return p.responder.next(w, s)

@@ -106,7 +106,7 @@ func (ad *admission) check(ctx context.Context, s *session) error {
 	if s.Flow == flowOperator {
 		return nil
 	}
-	app, err := ad.clients.appOf(ctx, s)
+	app, err := ad.clients.appOf(ctx, s.Ask.ClientID)
 	if err != nil {
 		return err
 	}
@@ -121,17 +121,17 @@ func (ad *admission) denyUnlessAdmitted(ctx context.Context, s *session, app *cl
 	if err := ad.admit(ctx, app, s.DID, s.Remote); !is(err, reason.NotAdmitted) {
 		return err
 	}
-	s.conclude(s.DID, reason.NotAdmitted.String(), "group="+app.Group)
+	event := s.loginEvent(s.DID, reason.NotAdmitted.String(), "group="+app.Group)
 	s.Refusal = reason.NotAdmitted
 	s.DID = ""
 	s.Subject = ""
 	s.Local = nil
 	s.Remote = nil
-	return ad.sessions.deny(ctx, s)
+	return ad.sessions.deny(ctx, s, event)
 }
 
-// homes returns the other operators whose subscribers a session's app admits.
-func (ad *admission) homes(ctx context.Context, s *session) (homes []Operator, err error) {
+// homes returns the other operators whose subscribers an app admits.
+func (ad *admission) homes(ctx context.Context, clientID string) (homes []Operator, err error) {
 	others, err := ad.peers.others()
 	if err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (ad *admission) homes(ctx context.Context, s *session) (homes []Operator, e
 	if len(others) == 0 {
 		return nil, nil
 	}
-	app, err := ad.clients.appOf(ctx, s)
+	app, err := ad.clients.appOf(ctx, clientID)
 	if err != nil {
 		return nil, err
 	}
@@ -155,13 +155,13 @@ func (ad *admission) homes(ctx context.Context, s *session) (homes []Operator, e
 	return homes, nil
 }
 
-// home returns another operator if a session's app admits its subscribers, and otherwise reason.NotAdmitted.
-func (ad *admission) home(ctx context.Context, s *session, name string) (*Operator, error) {
+// home returns another operator if an app admits its subscribers, and otherwise reason.NotAdmitted.
+func (ad *admission) home(ctx context.Context, clientID, name string) (*Operator, error) {
 	home, err := ad.peers.other(name)
 	if err != nil {
 		return nil, err
 	}
-	app, err := ad.clients.appOf(ctx, s)
+	app, err := ad.clients.appOf(ctx, clientID)
 	if err != nil {
 		return nil, err
 	}

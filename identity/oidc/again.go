@@ -16,7 +16,7 @@ func (c *cookies) againLink(r *http.Request) string {
 		return accountPath
 	}
 	if held := c.bound(r, r.PathValue("id")); held != nil && !held.Ask.Silent {
-		return signInPath(held.id) + "/again"
+		return signInPath(r.PathValue("id")) + "/again"
 	}
 	return ""
 }

@@ -22,11 +22,12 @@ var phonePattern = regexp.MustCompile(`^\+[1-9][0-9]{6,14}$`)
 
 // approvals builds the requests that people sign, and checks and records their answers.
 type approvals struct {
-	cfg      *Config
-	sessions *sessions
-	hasher   *hasher
-	subjects *subjects
-	clients  *clients
+	cfg            *Config
+	sessions       *sessions
+	approvalLimits *approvalLimits
+	hasher         *hasher
+	subjects       *subjects
+	clients        *clients
 }
 
 // request returns what a waiting session asks the person to sign.
@@ -37,7 +38,7 @@ func (ap *approvals) request(s *session) (*phone.Request, error) {
 	if ap.sessions.expired(s) {
 		return nil, reason.New(reason.LoginExpired, "")
 	}
-	app, err := ap.clients.app(s)
+	app, err := ap.clients.app(s.Ask.ClientID)
 	if err != nil {
 		return nil, err
 	}
@@ -68,19 +69,19 @@ func (ap *approvals) suspended() error {
 // requestFor builds a session's request. Pages and signatures both start here. Before the person has chosen a method,
 // the request offers every claim that the app asks for.
 func (ap *approvals) requestFor(s *session, app *apps.App) *phone.Request {
-	offered := s.Offered
+	offered := s.Prompt.Offered
 	if s.State == stateNew {
 		offered = claimsOf(s.Ask.Scopes)
 	}
 	r := &phone.Request{ID: s.id, Kind: phone.SignIn, Purpose: purposeOf(s.Ask.Scopes),
-		Code: s.Code, CreatedAt: s.AskedAt.Unix(),
+		Code: s.Prompt.Code, CreatedAt: s.AskedAt.Unix(),
 		Approval: login.Approval{Issuer: cmp.Or(s.Ask.Issuer, ap.cfg.Issuer), ClientID: s.Ask.ClientID,
 			AppOrigin: app.Origin, AppName: app.Name, BindingMessage: s.Ask.Message,
 			RequestID: cmp.Or(s.Ask.RequestID, s.id), Nonce: s.Ask.Nonce, Scopes: s.Ask.Scopes, Claims: offered,
 			// An app must have time to collect and check a login proof.
 			Expires: s.Deadline.Add(answerLifetime).Unix()}}
 	switch {
-	case s.Personal && s.DID == "":
+	case s.Prompt.Personal && s.DID == "":
 		r.Kind = kindIdentify
 	case s.Flow == flowAccount:
 		r.Kind = phone.Account
@@ -121,7 +122,7 @@ func (ap *approvals) pending(ctx context.Context, q phone.Query) ([]*phone.Reque
 		if err != nil {
 			return nil, err
 		}
-		if s.Method != methodQR {
+		if s.Prompt.Method != methodQR {
 			return nil, reason.New(reason.LoginNotPending, "")
 		}
 		r, err := ap.requestTo(ctx, who, s)
@@ -173,14 +174,13 @@ func (ap *approvals) answerFromPhone(ctx context.Context, a phone.Answer) (none 
 	switch err := key.Verify(message, a.Signature); {
 	case err != nil:
 		return none, err
-	case s.Method != methodQR && s.target != ap.hasher.target(who.Phone):
+	case s.Prompt.Method != methodQR && s.Prompt.target != ap.hasher.target(who.Phone):
 		return none, reason.New(reason.WrongPerson, "")
 	case a.Deny:
-		s.conclude(who.DID, "denied", "method="+s.Method)
-		return none, ap.sessions.deny(ctx, s)
-	case a.Code != s.Code:
-		s.conclude(who.DID, reason.Of(reason.WrongMatchingCode).Slug, "method="+s.Method)
-		if err := ap.sessions.deny(ctx, s); err != nil {
+		return none, ap.sessions.deny(ctx, s, s.loginEvent(who.DID, "denied", "method="+s.Prompt.Method))
+	case a.Code != s.Prompt.Code:
+		event := s.loginEvent(who.DID, reason.Of(reason.WrongMatchingCode).Slug, "method="+s.Prompt.Method)
+		if err := ap.sessions.deny(ctx, s, event); err != nil {
 			return none, err
 		}
 		return none, reason.New(reason.WrongMatchingCode, "")
@@ -197,7 +197,7 @@ func (ap *approvals) approve(
 		return err
 	}
 	// Each key has its own count, so that the thief of one cannot keep the person from signing in and removing it.
-	if err := ap.sessions.countApproval("login " + a.KeyID); err != nil {
+	if err := ap.approvalLimits.count("login " + a.KeyID); err != nil {
 		return err
 	}
 	now := ap.cfg.Now()
@@ -207,13 +207,13 @@ func (ap *approvals) approve(
 		refusal = ap.suspended()
 	}
 	if refusal != nil { // Only the key's holder gets here, and the count above limits their records.
-		s.conclude(who.DID, audittrail.ResultOf(refusal), "method="+s.Method)
-		if err := ap.cfg.Trail.Write(ctx, *s.outcome); err != nil {
+		event := s.loginEvent(who.DID, audittrail.ResultOf(refusal), "method="+s.Prompt.Method)
+		if err := ap.cfg.Trail.Write(ctx, event); err != nil {
 			return err
 		}
 		return refusal
 	}
-	identifies := s.Personal && s.DID != who.DID // The person has yet to see a consent screen of their own.
+	identifies := s.Prompt.Personal && s.DID != who.DID // The person has yet to see a consent screen of their own.
 	if r.Kind == phone.SignIn && !identifies {
 		if err := ap.checkRefusals(ctx, s, who, a); err != nil {
 			return err
@@ -227,8 +227,8 @@ func (ap *approvals) approve(
 		s.Refusal, _ = reason.CodeOf(unmet)
 		s.Subject = ""
 		s.Local = nil
-		s.conclude(who.DID, s.Refusal.String(), "method="+s.Method)
-		if err := ap.sessions.deny(ctx, s); err != nil {
+		event := s.loginEvent(who.DID, s.Refusal.String(), "method="+s.Prompt.Method)
+		if err := ap.sessions.deny(ctx, s, event); err != nil {
 			return err
 		}
 		return unmet
@@ -273,14 +273,11 @@ func (ap *approvals) approve(
 	}
 
 	s.DID = who.DID
-	s.target = ""
-	s.sender = ""
+	s.Prompt.settle()
 	s.purgeAt = s.AskedAt.Add(pageLifetime)
-	s.Offered = nil
-	s.Declined = nil
 	s.advance(stateApproved, now.Add(answerLifetime))
-	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
-	return ap.sessions.save(ctx, s)
+	event := s.loginEvent(who.DID, audittrail.OK, "method="+s.Prompt.Method+" acr="+s.Local.ACR)
+	return ap.sessions.save(ctx, s, event)
 }
 
 func acrOf(key *person.Key, f flow, now time.Time) string {
@@ -321,7 +318,7 @@ func (ap *approvals) approveByToken(ctx context.Context, s *session, who *person
 			return reason.New(reason.ApprovalRequired, "")
 		}
 	}
-	if err := ap.sessions.countApproval(who.DID + " " + s.Ask.ClientID); err != nil {
+	if err := ap.approvalLimits.count(who.DID + " " + s.Ask.ClientID); err != nil {
 		return err
 	}
 	if s.Subject, err = ap.subjects.of(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {
@@ -333,12 +330,12 @@ func (ap *approvals) approveByToken(ctx context.Context, s *session, who *person
 	}
 	s.DID = who.DID
 	s.Scopes = s.Ask.Scopes
-	s.Method = methodToken
+	s.Prompt = prompt{Method: methodToken}
 	s.AskedAt = now
 	s.Local = &approval{ACR: ACRNetwork, Time: now.Unix(), Claims: claimsOf(s.Scopes)}
 	s.advance(stateApproved, now.Add(answerLifetime))
-	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+ACRNetwork)
-	return ap.sessions.save(ctx, s)
+	event := s.loginEvent(who.DID, audittrail.OK, "method="+s.Prompt.Method+" acr="+ACRNetwork)
+	return ap.sessions.save(ctx, s, event)
 }
 
 // identify tells a phone what it needs to write a porting request.

@@ -11,7 +11,7 @@ import (
 
 // passkeyRequest returns the request of a session that a passkey may answer.
 func (p *signInPages) passkeyRequest(s *session) (*phone.Request, error) {
-	if s.Method != methodPasskey {
+	if s.Prompt.Method != methodPasskey {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
 	return p.approvals.request(s)
@@ -65,11 +65,11 @@ func (p *signInPages) finishAssertion(w http.ResponseWriter, r *http.Request, s 
 	if err != nil {
 		return err
 	}
-	if s.target != "" && s.target != p.hasher.target(who.Phone) {
+	if s.Prompt.target != "" && s.Prompt.target != p.hasher.target(who.Phone) {
 		return reason.New(reason.WrongPerson, "")
 	}
 	answer.Consent = result.State
-	answer.TurnedOn = s.Declined // The screen showed these turned off, so only the person can have ticked one.
+	answer.TurnedOn = s.Prompt.Declined // The screen showed these turned off, so only the person can have ticked one.
 	if err := p.approvals.approve(r.Context(), s, request, who, answer); err != nil && s.State != stateDenied {
 		return err
 	}

@@ -93,15 +93,15 @@ func (bs *browsers) browserFor(r *http.Request, s *session) (*session, error) {
 }
 
 // issue stores an approved session with a new secret, which it returns. If the person has just approved, the same
-// commit signs the browser in.
+// commit signs the browser in. The commit also records the events; see signOn.conclude.
 func (bs *browsers) issue(
-	w http.ResponseWriter, r *http.Request, s *session, lifetime time.Duration,
+	w http.ResponseWriter, r *http.Request, s *session, lifetime time.Duration, events ...audittrail.Event,
 ) (secret string, err error) {
 	secret, s.Secret = s.newToken()
 	s.AskedAt = bs.cfg.Now()
 	s.advance(stateIssued, s.AskedAt.Add(lifetime))
 	if s.Browser != "" {
-		return secret, bs.sessions.save(r.Context(), s)
+		return secret, bs.sessions.save(r.Context(), s, events...)
 	}
 	b, err := bs.browserFor(r, s)
 	if err != nil {
@@ -121,8 +121,7 @@ func (bs *browsers) issue(
 	b.advance(stateIssued, s.AskedAt.Add(browserLifetime))
 	b.purgeAt = b.Deadline.Add(answerLifetime + onlineLifetime) // when the last token that depends on it has expired
 	s.Browser = b.id
-	s.companion = b
-	if err := bs.sessions.save(r.Context(), s); err != nil {
+	if err := bs.sessions.saveWithBrowser(r.Context(), s, b, events...); err != nil {
 		return "", err
 	}
 	if token != "" {
@@ -181,7 +180,7 @@ func (bs *browsers) signOut(w http.ResponseWriter, r *http.Request, browsers ...
 // any more.
 func (bs *browsers) end(ctx context.Context, b *session, detail string, keep ...*session) error {
 	who := "person:" + b.DID
-	b.outcome = &audittrail.Event{Actor: who, Action: "person.logout", Target: who, Detail: detail}
+	event := audittrail.Event{Actor: who, Action: "person.logout", Target: who, Detail: detail}
 	stays := slices.ContainsFunc(keep, func(s *session) bool { return s.Browser == b.id })
 	logOut := func(tx *store.Tx) {
 		list := slices.DeleteFunc(bs.sessions.within(tx, b.DID), func(s *session) bool {
@@ -190,15 +189,17 @@ func (bs *browsers) end(ctx context.Context, b *session, detail string, keep ...
 		if !stays {
 			list = append(list, b)
 		}
-		bs.notices.end(tx, list, true)
+		ended := bs.notices.end(tx, list, true)
+		if stays || slices.Contains(ended, b) { // Otherwise another request has ended it, and recorded that.
+			bs.cfg.Trail.Record(tx, event)
+		}
 		if b.Remote != nil {
 			bs.notices.queue(tx, logoutNotice{Home: b.Remote})
 		}
 	}
 	if stays {
 		b.Deadline = bs.cfg.Now()
-		b.effect = logOut
-		return bs.sessions.save(ctx, b)
+		return bs.sessions.saveThen(ctx, b, logOut)
 	}
 	return store.Transact(context.WithoutCancel(ctx), bs.cfg.DB, func(tx *store.Tx) error {
 		logOut(tx)

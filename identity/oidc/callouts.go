@@ -3,7 +3,6 @@ package oidc
 // This file reaches a person's phone through the operator's own systems.
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -32,15 +31,16 @@ type Phones struct {
 
 // A prompter sends requests to people, by the methods that the operator has set up.
 type prompter struct {
-	cfg       *Config
-	writer    *store.Writer
-	sessions  *sessions
-	hasher    *hasher
-	clients   *clients
-	passkeys  *relyingParty
-	approvals *approvals
+	cfg          *Config
+	writer       *store.Writer
+	sessions     *sessions
+	promptLimits *promptLimits
+	hasher       *hasher
+	clients      *clients
+	passkeys     *relyingParty
+	approvals    *approvals
 
-	prompts *prompts
+	prompts *simPrompts
 }
 
 // offers reports whether the operator has set a method up.
@@ -60,62 +60,63 @@ func promptOf(r *phone.Request) callout.Prompt {
 	return callout.Prompt{Kind: r.Kind, Summary: r.Summary()}
 }
 
-// announce makes the next save of a waiting session queue its event for the webhook, if it has one.
-func (p *prompter) announce(ctx context.Context, s *session, number string) (err error) {
+// announcement returns the function that queues a waiting session's event for the webhook, or nil if it has no event.
+func (p *prompter) announcement(ctx context.Context, s *session, to addressee) (func(*store.Tx), error) {
+	q := &s.Prompt
 	e := callout.Event{
 		Type: callout.LoginRequest,
-		Data: callout.Data{Phone: number, Expires: s.Deadline, Language: s.language},
+		Data: callout.Data{Phone: to.number, Expires: s.Deadline, Language: to.language},
 	}
 	switch {
-	case s.Method == methodLink:
+	case q.Method == methodLink:
 		e.Type = callout.OnboardingLink
-		e.Data.URL = p.onboardingURL(s, number)
-	case s.Method == methodPhone && p.cfg.Phones.Webhook != nil && (p.cfg.Phones.App || s.ByPasskey):
+		e.Data.URL = p.onboardingURL(s, to.number)
+	case q.Method == methodPhone && p.cfg.Phones.Webhook != nil && (p.cfg.Phones.App || q.ByPasskey):
 		r, err := p.approvals.request(s)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		e.Data.Prompt = promptOf(r)
-		if s.ByPasskey {
-			e.Data.URL = p.cfg.Issuer + approvalPath + p.hasher.approvalToken(s)
+		if q.ByPasskey {
+			e.Data.URL = p.cfg.Issuer + approvalPath + p.hasher.approvalToken(s.id)
 		}
-	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App:
+	case q.Method == methodPhone && q.sender.anonymous() && !p.cfg.Phones.App:
 		// A request that takes no pass to the SIM must not count.
-		_, err := p.clients.app(s)
-		return err
+		_, err := p.clients.app(s.Ask.ClientID)
+		return nil, err
 	default:
-		return nil
+		return nil, nil
 	}
-	e.Data.Pass = p.hasher.passFor(s, number)
+	e.Data.Pass = p.hasher.passFor(q.sender, to.number, s.AskedAt)
 	lane := callout.Apps
-	if s.anonymous() {
+	if q.sender.anonymous() {
 		lane = callout.Anonymous
 	}
-	_, s.event, err = p.cfg.Phones.Webhook.Prepare(ctx, lane, s.party(), e)
+	_, queue, err := p.cfg.Phones.Webhook.Prepare(ctx, lane, s.party(), e)
 	if is(err, reason.WebhookQueueFull) && e.Data.URL == "" { // The app can fetch the request without the event.
-		return nil
+		return nil, nil
 	}
-	return err
+	return queue, err
 }
 
 // maxPrompts is how many requests of anonymous browsers wait at the SIM platform, and how many others.
 const maxPrompts = 1000
 
-// prompts are the requests that wait at the SIM platform. When all slots are taken, the sender with the most gives one
-// up.
-type prompts struct {
+// simPrompts are the requests that wait at the SIM platform. When all slots are taken, the sender with the most gives
+// one up.
+type simPrompts struct {
 	anonymous, others *share.Slots
 	running           sync.WaitGroup
 	ctx               context.Context // ends with Provider.Run
 	stop              context.CancelFunc
 }
 
-func newPrompts() *prompts {
+func newSIMPrompts() *simPrompts {
 	slots := func() *share.Slots {
 		return share.NewSlots(maxPrompts, maxPrompts).WithEviction(time.Second, 5*time.Second)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	return &prompts{anonymous: slots(), others: slots(), ctx: ctx, stop: stop}
+	return &simPrompts{anonymous: slots(), others: slots(), ctx: ctx, stop: stop}
 }
 
 // promptSIM asks the SIM of a number to approve a stored session. It works in the background, so that the browser's
@@ -152,27 +153,34 @@ func (p *prompter) askSIM(ctx context.Context, s *session, number string) error 
 	}
 	consent := r.Consent(nil)
 	question := callout.SignRequest{Phone: number, Expires: s.Deadline.UTC().Truncate(time.Second), Prompt: promptOf(r)}
-	question.Code = s.Code
-	question.Pass = p.hasher.passFor(s, number)
+	question.Code = s.Prompt.Code
+	question.Pass = p.hasher.passFor(s.Prompt.sender, number, s.AskedAt)
 	a, err := p.callSIM(ctx, s, question, r.ApprovalMessage(consent), keys)
-	switch {
-	case err == nil && a.Result == callout.Signed: // This checks the typed code, and the session and the person again.
-		_, err = p.approvals.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: a.Code, Consent: consent,
-			KeyID: a.KeyID, Signature: login.Signature{Value: a.Signature}})
-	case err == nil && a.Result == callout.Declined:
-		s.conclude(who.DID, "denied", "method="+s.Method)
-		err = p.sessions.deny(ctx, s)
-	case s.Flow == flowCIBA && !s.ByPasskey && !p.cfg.Phones.App:
-		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is
-		// enrolled.
-		// The platform's outage must not count against the app for a day.
-		s.Refusal = reason.CalloutFailed
-		if err != nil {
-			s.purgeAt = s.AskedAt.Add(pageLifetime)
-		}
-		_ = p.sessions.deny(ctx, s) // Otherwise the request expires.
+	if err != nil {
+		s.purgeAt = s.AskedAt.Add(pageLifetime) // The platform's outage must not count against the app for a day.
+		p.denyUnanswerable(ctx, s)
+		return err
 	}
-	return err
+	switch a.Result {
+	case callout.Signed: // This checks the typed code, and the session and the person again.
+		_, err := p.approvals.answerFromPhone(ctx, phone.Answer{RequestID: s.id, Code: a.Code, Consent: consent,
+			KeyID: a.KeyID, Signature: login.Signature{Value: a.Signature}})
+		return err
+	case callout.Declined:
+		return p.sessions.deny(ctx, s, s.loginEvent(who.DID, "denied", "method="+s.Prompt.Method))
+	}
+	p.denyUnanswerable(ctx, s)
+	return nil
+}
+
+// denyUnanswerable denies a session that the SIM has not answered, if no other answer can come. A browser keeps
+// waiting, because a failure would reveal that the number is enrolled.
+func (p *prompter) denyUnanswerable(ctx context.Context, s *session) {
+	if s.Flow != flowCIBA || s.Prompt.ByPasskey || p.cfg.Phones.App {
+		return
+	}
+	s.Refusal = reason.CalloutFailed
+	_ = p.sessions.deny(ctx, s) // Otherwise the request expires.
 }
 
 func (p *prompter) callSIM(
@@ -181,7 +189,7 @@ func (p *prompter) callSIM(
 	ctx, cancel := context.WithTimeout(ctx, s.Deadline.Sub(p.cfg.Now()))
 	defer cancel()
 	slots := p.prompts.others
-	if s.anonymous() {
+	if s.Prompt.sender.anonymous() {
 		slots = p.prompts.anonymous
 	}
 	leave, err := slots.Occupy(ctx, s.party(), cancel)
@@ -227,44 +235,53 @@ func (p *prompter) stop() {
 	p.prompts.running.Wait()
 }
 
-// askPerson stores a session as waiting for the person's answer. The number is used only with methodPhone and
-// methodLink.
-func (p *prompter) askPerson(ctx context.Context, s *session, method, number string, offered []string) error {
+// An addressee says where a prompt goes. Only methodPhone and methodLink need one. The session does not store it.
+type addressee struct {
+	number   string // in E.164 form
+	language string // of the person's browser, or ""
+}
+
+// askPerson stores a draft as waiting for the answer to a prompt, and sends that prompt. It fills in the prompt's
+// target, and the matching code of a browser.
+func (p *prompter) askPerson(ctx context.Context, s *session, q prompt, to addressee) error {
+	switch q.Method {
+	case methodPhone:
+		q.target = p.hasher.target(to.number)
+	case methodLink:
+		q.target = p.hasher.target("link " + to.number)
+	}
+	if q.Method == methodPhone && s.Flow != flowCIBA {
+		q.Code = newMatchingCode()
+	}
+
 	now := p.cfg.Now()
-	s.Method = method
+	s.Prompt = q
 	s.AskedAt = now
-	s.Offered = offered
 	s.purgeAt = now.Add(pageLifetime)
-	s.sender = cmp.Or(s.sender, appPrefix+s.Ask.ClientID)
-	if s.unsolicited() {
+	if q.sender.unsolicited() {
 		s.purgeAt = now.Add(missedLifetime)
 	}
 	s.advance(stateWaiting, now.Add(answerLifetime))
-	switch method {
-	case methodPhone:
-		s.target = p.hasher.target(number)
-	case methodLink:
-		s.target = p.hasher.target("link " + number)
+	if q.Method == methodLink {
 		s.Deadline = s.purgeAt
 	}
-	if method == methodPhone && s.Flow != flowCIBA {
-		s.Code = newMatchingCode()
-	}
-	if err := p.announce(ctx, s, number); err != nil {
+
+	queueEvent, err := p.announcement(ctx, s, to)
+	if err != nil {
 		return err
 	}
-	if err := p.sessions.save(ctx, s); err != nil {
-		return err
+	if err := p.promptLimits.insert(ctx, s, queueEvent); err != nil {
+		return fmt.Errorf("storing a login: %w", err)
 	}
-	if method == methodPhone && p.cfg.Phones.SIM != nil && s.Ask.allows(methodPhone) {
-		p.promptSIM(*s, number)
+	if q.Method == methodPhone && p.cfg.Phones.SIM != nil && s.Ask.allows(methodPhone) {
+		p.promptSIM(*s, to.number)
 	}
 	return nil
 }
 
 func (p *prompter) onboardingURL(s *session, number string) string {
 	address := p.cfg.Issuer + signInPath(s.id) + "/link"
-	if pass := p.hasher.passFor(s, number); pass != "" {
+	if pass := p.hasher.passFor(s.Prompt.sender, number, s.AskedAt); pass != "" {
 		address += "?pass=" + pass
 	}
 	return address + "#" + p.hasher.onboardingToken(s, number)

@@ -55,33 +55,34 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	}
 
 	s := pr.sessions.draft(flowCIBA, a)
-	s.Declined, err = declinedAt(ctx, pr.cfg, who.DID, a.ClientID, claimsOf(a.Scopes))
+	q := prompt{Method: methodPhone, Offered: claimsOf(a.Scopes), sender: appSender(a.ClientID)}
+	q.Declined, err = declinedAt(ctx, pr.cfg, who.DID, a.ClientID, claimsOf(a.Scopes))
 	if err != nil {
 		return pr.responder.protocolError(err)
 	}
 	if x.form.Get("matching_code") == "true" {
-		s.Code = newMatchingCode()
+		q.Code = newMatchingCode()
 	} else if !byToken {
-		s.sender = cibaPrefix + a.ClientID
+		q.sender = sender(cibaPrefix + a.ClientID)
 	}
 	// The code ends the id, where every client library lets the app read it. The app cannot have put it in its message.
 	as.AuthReqID, _ = s.newToken()
-	as.AuthReqID += s.Code
+	as.AuthReqID += q.Code
 	s.Secret = digest(as.AuthReqID)
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
 	// A token proves only the number, so it opens no app that requires a group. Nor does it undo a refusal.
-	if byToken && a.tokenSuffices() && x.app.Group == "" && len(s.Declined) == 0 && !pr.cfg.Persons.SIMCoolingOff(who) {
+	if byToken && a.tokenSuffices() && x.app.Group == "" && len(q.Declined) == 0 && !pr.cfg.Persons.SIMCoolingOff(who) {
 		err := pr.approvals.approveByToken(ctx, s, who)
 		if !is(err, reason.ApprovalRequired) {
 			return pr.responder.protocolError(err)
 		}
 	}
-	s.ByPasskey = s.Code == "" && pr.prompter.offers(methodPasskey) && pr.cfg.Phones.Webhook != nil &&
+	q.ByPasskey = q.Code == "" && pr.prompter.offers(methodPasskey) && pr.cfg.Phones.Webhook != nil &&
 		a.accepts(ACRRemotePasskey, ACRCoolingOff) && who.HasPasskey()
-	if !s.ByPasskey && !(who.HasCard() && pr.prompter.offers(methodPhone) && a.allows(methodPhone)) {
+	if !q.ByPasskey && !(who.HasCard() && pr.prompter.offers(methodPhone) && a.allows(methodPhone)) {
 		return errUnknownUser()
 	}
-	return pr.responder.protocolError(pr.prompter.askPerson(ctx, s, methodPhone, number, claimsOf(a.Scopes)))
+	return pr.responder.protocolError(pr.prompter.askPerson(ctx, s, q, addressee{number: number}))
 }
 
 // admittedSubscriber returns the person with a number, or reason.NotAdmitted if an app does not admit them.
@@ -119,8 +120,8 @@ func (p *signInPages) showApproval(w http.ResponseWriter, r *http.Request, s *se
 	if err != nil {
 		return err
 	}
-	frame.Path = approvalPath + p.hasher.approvalToken(s)
-	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(frame, s.Declined)})
+	frame.Path = approvalPath + p.hasher.approvalToken(s.id)
+	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(frame, s.Prompt.Declined)})
 	return nil
 }
 
@@ -132,10 +133,10 @@ func (p *signInPages) mountApproval(mux *http.ServeMux) {
 			if err != nil {
 				return err
 			}
-			if !matches(digest(p.hasher.approvalToken(s)), token) || !s.ByPasskey || s.State != stateWaiting {
+			if !matches(digest(p.hasher.approvalToken(s.id)), token) || !s.Prompt.ByPasskey || s.State != stateWaiting {
 				return reason.New(reason.LoginNotPending, "")
 			}
-			s.Method = methodPasskey
+			s.Prompt.Method = methodPasskey
 			return h(w, r, s)
 		}
 	}

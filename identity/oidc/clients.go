@@ -287,22 +287,22 @@ func (c *clients) isExempt(ctx context.Context, id string) (bool, error) {
 	return record.Exempt, nil
 }
 
-// app returns the app of a session. Every page and every request to a phone takes its app from here.
-func (c *clients) app(s *session) (*apps.App, error) {
-	if s.Ask.ClientID == accountClient {
+// app returns the app of a login. Every page and every request to a phone takes its app from here.
+func (c *clients) app(clientID string) (*apps.App, error) {
+	if clientID == accountClient {
 		self := c.cfg.Ledger.Operator()
 		return &apps.App{ID: accountClient, Name: c.cfg.name(), Origin: c.cfg.Issuer, Operator: self}, nil
 	}
-	return c.provedApp(s.Ask.ClientID)
+	return c.provedApp(clientID)
 }
 
-// appOf returns the record of a session's app, which must be the operator's own. It reads the database only if this
+// appOf returns the record of an app, which must be the operator's own. It reads the database only if this
 // request has not done so already.
-func (c *clients) appOf(ctx context.Context, s *session) (*clientRecord, error) {
-	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok && x.appID == s.Ask.ClientID {
+func (c *clients) appOf(ctx context.Context, clientID string) (*clientRecord, error) {
+	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok && x.appID == clientID {
 		return x.app, nil
 	}
-	return c.registered(ctx, s.Ask.ClientID)
+	return c.registered(ctx, clientID)
 }
 
 // checkRedirect returns the app of a request, unless it has given up the redirect URI since the login began.

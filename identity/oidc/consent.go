@@ -106,8 +106,8 @@ func (ap *approvals) checkRefusals(ctx context.Context, s *session, who *person.
 	if len(declined) == 0 {
 		return nil
 	}
-	s.conclude(who.DID, reason.ApprovalMismatch.String(), "method="+s.Method)
-	if err := ap.sessions.deny(ctx, s); err != nil {
+	event := s.loginEvent(who.DID, reason.ApprovalMismatch.String(), "method="+s.Prompt.Method)
+	if err := ap.sessions.deny(ctx, s, event); err != nil {
 		return err
 	}
 	return reason.New(reason.ApprovalMismatch, "it would share %s, which you have declined; sign in again", declined[0])
@@ -120,13 +120,13 @@ func (a *ask) needsScreen(d decision) bool {
 }
 
 // showsConsent reports whether a waiting session has reached the person's own consent screen.
-func (s *session) showsConsent() bool { return s.Personal && s.DID != "" }
+func (s *session) showsConsent() bool { return s.Prompt.Personal && s.DID != "" }
 
 // askConsent makes a waiting session show the consent screen of a person who has authenticated.
 func (ap *approvals) askConsent(ctx context.Context, s *session, who *person.Person, d decision) error {
 	s.DID = who.DID
-	s.Offered = heldClaims(who, s.Ask.Scopes)
-	s.Declined = d.declined
+	s.Prompt.Offered = heldClaims(who, s.Ask.Scopes)
+	s.Prompt.Declined = d.declined
 	s.Subject = ""
 	s.Local = nil
 	s.AskedAt = ap.cfg.Now()
@@ -161,8 +161,8 @@ func (ap *approvals) recordConsent(
 		return "", err
 	}
 	shown := claimsOf(c.Scopes)
-	if s.Personal {
-		shown = s.Offered
+	if s.Prompt.Personal {
+		shown = s.Prompt.Offered
 	}
 	before, err := declinedAt(ctx, ap.cfg, a.Person.DID, s.Ask.ClientID, shown)
 	if err != nil {

@@ -233,8 +233,8 @@ func TestRefusalsAndWithdrawalsAreRecorded(t *testing.T) {
 	expect(t, o.cfg.Persons.Suspend(ctx, did), reason.Accepted)
 	b := newTab().open(wiki.authorizeURL("openid")).submit("start", "method", "passkey")
 	refusedWith(t, erin.ceremony(b, b.url+"/passkey", object{}), reason.PersonSuspended)
-	for key := range o.sessions.approvals {
-		o.sessions.approvals[key] = maxApproved
+	for key := range o.approvalLimits.counts {
+		o.approvalLimits.counts[key] = maxApproved
 	}
 	refusedWith(t, erin.ceremony(b, b.url+"/passkey", object{}), reason.LoginFlood)
 	recorded(audittrail.Filter{Action: "person.login", Failed: true}, "person-suspended")

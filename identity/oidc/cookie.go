@@ -64,6 +64,19 @@ type cookies struct {
 	secure bool // whether the issuer is https
 }
 
+// A heldLogin is the part of a session that its browser holds in a cookie.
+type heldLogin struct {
+	Flow     flow      `json:"flow"`
+	State    state     `json:"state"`
+	Deadline time.Time `json:"deadline"`
+	Ask      ask       `json:"ask"`
+}
+
+// draft returns the session of a login that has no row yet.
+func (h *heldLogin) draft(id string) *session {
+	return &session{id: id, purgeAt: h.Deadline, Flow: h.Flow, State: h.State, Deadline: h.Deadline, Ask: h.Ask}
+}
+
 // bind sends a session to the browser. The cookie's MAC covers the session's id and the browser's binding cookie.
 // Without the latter, another host of the domain could plant its own login in a person's browser, and collect the
 // result.
@@ -73,7 +86,7 @@ func (c *cookies) bind(w http.ResponseWriter, r *http.Request, s *session) error
 		binding = rand.Text()
 	}
 	c.set(w, c.siteCookie(bindingCookie), binding, "/", bindingLifetime)
-	data, err := json.Marshal(session{Flow: s.Flow, State: s.State, Deadline: s.Deadline, Ask: s.Ask})
+	data, err := json.Marshal(heldLogin{Flow: s.Flow, State: s.State, Deadline: s.Deadline, Ask: s.Ask})
 	if err != nil {
 		return err
 	}
@@ -85,8 +98,8 @@ func (c *cookies) bind(w http.ResponseWriter, r *http.Request, s *session) error
 	return nil
 }
 
-// bound returns the session in a browser's cookie, or nil if the browser did not get one for this id.
-func (c *cookies) bound(r *http.Request, id string) *session {
+// bound returns the login in a browser's cookie, or nil if the browser did not get one for this id.
+func (c *cookies) bound(r *http.Request, id string) *heldLogin {
 	var value string
 	for part := 0; part < 8; part++ {
 		value += cookie(r, loginCookie(part))
@@ -100,13 +113,12 @@ func (c *cookies) bound(r *http.Request, id string) *session {
 		return nil
 	}
 	data, appState, _ := bytes.Cut(data, []byte{'\n'})
-	s := &session{id: id}
-	if json.Unmarshal(data, s) != nil {
+	held := new(heldLogin)
+	if json.Unmarshal(data, held) != nil {
 		return nil
 	}
-	s.Ask.State = string(appState)
-	s.purgeAt = s.Deadline
-	return s
+	held.Ask.State = string(appState)
+	return held
 }
 
 // resume returns the session in a request's path: its row, or the browser's copy if it has not been stored yet. A row
@@ -122,8 +134,8 @@ func (c *cookies) resume(r *http.Request) (*session, error) {
 	}
 	s, err := c.sessions.get(r.Context(), id)
 	switch {
-	case is(err, reason.LoginNotPending) && held.Flow != flowAddKey && !c.sessions.expired(held):
-		return held, nil
+	case is(err, reason.LoginNotPending) && held.Flow != flowAddKey && c.cfg.Now().Before(held.Deadline):
+		return held.draft(id), nil
 	case err != nil:
 		return nil, err
 	case s.State == stateIssued || s.State == stateRedeemed || s.State == stateEnded:

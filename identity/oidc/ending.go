@@ -8,14 +8,15 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/person"
 )
 
 // end deletes sessions for good, and queues the notices for their apps. A logout spares the logins with offline access,
-// but their apps get the notice too.
-func (lq *logoutQueue) end(tx *store.Tx, list []*session, logout bool) {
+// but their apps get the notice too. It returns the sessions of the list that no other request had ended before.
+func (lq *logoutQueue) end(tx *store.Tx, list []*session, logout bool) []*session {
 	// With one order, two instances cannot wait for each other's rows.
 	slices.SortFunc(list, func(a, b *session) int { return cmp.Compare(a.id, b.id) })
 	var ended []*session
@@ -29,12 +30,24 @@ func (lq *logoutQueue) end(tx *store.Tx, list []*session, logout bool) {
 		}
 	}
 	lq.queue(tx, logoutNotices(ended, logout)...)
+	return ended
 }
 
 // endNow is end in a transaction of its own. It completes even if the client disconnects.
 func (lq *logoutQueue) endNow(ctx context.Context, list ...*session) error {
 	return store.Transact(context.WithoutCancel(ctx), lq.cfg.DB, func(tx *store.Tx) error {
 		lq.end(tx, list, false)
+		return nil
+	})
+}
+
+// endAndRecord is endNow for one session. The same commit records an event, unless the session had ended already.
+func (lq *logoutQueue) endAndRecord(ctx context.Context, s *session, event audittrail.Event) error {
+	return store.Transact(context.WithoutCancel(ctx), lq.cfg.DB, func(tx *store.Tx) error {
+		ended := lq.end(tx, []*session{s}, false)
+		if len(ended) > 0 {
+			lq.cfg.Trail.Record(tx, event)
+		}
 		return nil
 	})
 }

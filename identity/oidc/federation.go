@@ -6,7 +6,6 @@ package oidc
 // token keys on the ledger.
 
 import (
-	"context"
 	"net/http"
 	"net/url"
 	"slices"
@@ -63,7 +62,7 @@ func (so *signOn) refer(w http.ResponseWriter, r *http.Request, s *session) erro
 	if s.Flow != flowCode || s.State != stateNew {
 		return reason.New(reason.LoginNotPending, "")
 	}
-	home, err := so.admission.home(r.Context(), s, r.PathValue("operator"))
+	home, err := so.admission.home(r.Context(), s.Ask.ClientID, r.PathValue("operator"))
 	if err != nil {
 		return err
 	}
@@ -133,10 +132,11 @@ func unknownScope(scope string) bool {
 }
 
 // sendBack returns the browser to the app's operator, with a ticket if the person has approved.
-func (so *signOn) sendBack(w http.ResponseWriter, r *http.Request, s *session) error {
+// The events are recorded together with the ticket.
+func (so *signOn) sendBack(w http.ResponseWriter, r *http.Request, s *session, events ...audittrail.Event) error {
 	query := url.Values{"operator": {so.cfg.Ledger.Operator()}}
 	if s.State == stateApproved {
-		ticket, err := so.browsers.issue(w, r, s, grantLifetime(s.Scopes))
+		ticket, err := so.browsers.issue(w, r, s, grantLifetime(s.Scopes), events...)
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,6 @@ func (so *signOn) sendBack(w http.ResponseWriter, r *http.Request, s *session) e
 
 // welcomeBack completes a login when the browser returns from the home operator.
 func (so *signOn) welcomeBack(w http.ResponseWriter, r *http.Request, s *session) error {
-	ctx := r.Context()
 	if s.Flow != flowCode || s.State != stateNew {
 		return reason.New(reason.LoginNotPending, "")
 	}
@@ -160,9 +159,7 @@ func (so *signOn) welcomeBack(w http.ResponseWriter, r *http.Request, s *session
 	switch {
 	case ticket != "":
 		s.Remote = &visit{Operator: r.FormValue("operator"), Ticket: ticket}
-		if err := so.approveVisitor(ctx, s); err != nil {
-			return err
-		}
+		return so.finishVisitor(w, r, s)
 	case refusal == reason.LoginTooWeak.String():
 		s.Refusal = reason.LoginTooWeak
 	case s.Ask.Silent:
@@ -171,16 +168,18 @@ func (so *signOn) welcomeBack(w http.ResponseWriter, r *http.Request, s *session
 		http.Redirect(w, r, signInPath(s.id), http.StatusSeeOther)
 		return nil
 	}
-	return so.finish(w, r, s) // This stores the session together with the code.
+	return so.finish(w, r, s)
 }
 
-// approveVisitor approves a session with its home operator's release, unless that falls short of the app's demand.
-func (so *signOn) approveVisitor(ctx context.Context, s *session) error {
+// finishVisitor approves a session with its home operator's release, unless that falls short of the app's demand. It
+// then sends the browser to the app.
+func (so *signOn) finishVisitor(w http.ResponseWriter, r *http.Request, s *session) error {
+	ctx := r.Context()
 	released, err := so.releaser.release(ctx, s, false)
 	if err != nil {
 		return err
 	}
-	if err := so.sessions.countApproval(released.DID + " " + s.Ask.ClientID); err != nil {
+	if err := so.approvalLimits.count(released.DID + " " + s.Ask.ClientID); err != nil {
 		return err
 	}
 	if s.Subject, err = so.subjects.of(ctx, released.DID, false, released.Seed, s.Ask.ClientID); err != nil {
@@ -188,12 +187,12 @@ func (so *signOn) approveVisitor(ctx context.Context, s *session) error {
 	}
 	if unmet := s.Ask.check(s.Subject, released.ACR, released.AuthTime); unmet != nil {
 		s.Refusal, _ = reason.CodeOf(unmet)
-		return nil
+		return so.finish(w, r, s)
 	}
 	s.DID = released.DID
 	s.Scopes = grantedScopes(s.Ask.Scopes, released.Claims)
 	s.Remote.Session = released.SessionID
 	s.advance(stateApproved, so.cfg.Now().Add(answerLifetime))
-	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator+claimsDetail(released.Claims))
-	return nil
+	event := s.loginEvent(s.DID, audittrail.OK, "home="+s.Remote.Operator+claimsDetail(released.Claims))
+	return so.finish(w, r, s, event) // This stores the session together with the code.
 }

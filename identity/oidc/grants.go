@@ -159,7 +159,7 @@ func (pr *protocol) redeemable(ctx context.Context, s *session) (*goidc.Grant, e
 		}
 	}
 	g := pr.grant(ctx, s)
-	if !camara.VerifiesNumber(s.Scopes) && s.Method != methodToken {
+	if !camara.VerifiesNumber(s.Scopes) && s.Prompt.Method != methodToken {
 		g.RefreshToken, _ = s.newToken()
 		g.RefreshToken += rand.Text()
 	}
@@ -215,14 +215,14 @@ func (pr *protocol) nextRefreshToken(ctx context.Context) string {
 
 // repeatsRefresh reports whether the request has the token that the session's latest refresh replaced a moment ago.
 func (pr *protocol) repeatsRefresh(ctx context.Context, s *session) bool {
-	return pr.cfg.Now().Sub(s.RotatedAt) < refreshGrace && matches(s.Refresh, pr.nextRefreshToken(ctx))
+	return pr.cfg.Now().Sub(s.Refresh.RotatedAt) < refreshGrace && s.Refresh.isCurrent(pr.nextRefreshToken(ctx))
 }
 
 // refuseReuse ends a session whose refresh token two parties have used. One of them must have stolen it.
 func (pr *protocol) refuseReuse(ctx context.Context, s *session) error {
-	s.outcome = &audittrail.Event{Actor: "app:" + s.Ask.ClientID, Action: "token.refresh", Target: "person:" + s.DID,
+	event := audittrail.Event{Actor: "app:" + s.Ask.ClientID, Action: "token.refresh", Target: "person:" + s.DID,
 		Result: reason.RefreshTokenReused.String()}
-	if err := pr.notices.endNow(ctx, s); err != nil {
+	if err := pr.notices.endAndRecord(ctx, s, event); err != nil {
 		return pr.responder.protocolError(err)
 	}
 	return pr.responder.protocolError(reason.New(reason.RefreshTokenReused, ""))
@@ -267,12 +267,12 @@ func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goi
 	switch x := exchangeOf(ctx); {
 	case s.State == stateEnded:
 		return nil, pr.responder.protocolError(reason.New(reason.LoginEnded, ""))
-	case !matches(s.Family, familyOf(token)) || s.Ask.ClientID != x.appID:
+	case !s.Refresh.inFamily(token) || s.Ask.ClientID != x.appID:
 		return nil, goidc.ErrNotFound
-	case x.r.URL.Path == tokenPath && !matches(s.Refresh, token) && !pr.repeatsRefresh(ctx, s):
+	case x.r.URL.Path == tokenPath && !s.Refresh.isCurrent(token) && !pr.repeatsRefresh(ctx, s):
 		return nil, pr.refuseReuse(ctx, s)
 	case x.r.URL.Path == introspectionPath:
-		if !matches(s.Refresh, token) {
+		if !s.Refresh.isCurrent(token) {
 			return nil, goidc.ErrNotFound
 		}
 		err = pr.inspect(ctx, s)
@@ -373,11 +373,10 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 	switch {
 	case g.RevokedAt != 0:
 		return pr.responder.protocolError(pr.notices.endNow(ctx, s))
-	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // The refresh is repeated, or does not rotate.
-		return nil
+	case s.State == stateRedeemed && s.Refresh.isCurrent(g.RefreshToken):
+		return nil // The refresh is repeated, or does not rotate.
 	case s.State == stateRedeemed:
-		s.Refresh = digest(g.RefreshToken)
-		s.RotatedAt = now
+		s.Refresh.rotate(g.RefreshToken, now)
 		err := pr.sessions.save(ctx, s)
 		if is(err, reason.LoginNotPending) { // Another request has just used the same token.
 			s, err = pr.sessions.get(ctx, s.id)
@@ -397,8 +396,7 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 		s.advance(stateRedeemed, now.Add(tokenLifetime))
 	default:
 		if g.RefreshToken != "" {
-			s.Refresh = digest(g.RefreshToken)
-			s.Family = digest(familyOf(g.RefreshToken))
+			s.Refresh = newRefreshToken(g.RefreshToken)
 		}
 		if s.Local != nil {
 			s.Local.Signed = nil

@@ -54,8 +54,8 @@ func (h *hasher) numberSalt(number, did string) string {
 
 // approvalToken returns the end of the link to a backchannel request. The session's id is not enough, because the app
 // knows it. The page shows what the number's owner has declined, which would tell the app that they are its user.
-func (h *hasher) approvalToken(s *session) string {
-	return s.id + h.sum("approval " + s.id)[:22]
+func (h *hasher) approvalToken(id string) string {
+	return id + h.sum("approval " + id)[:22]
 }
 
 // onboardingToken returns the token of a session's link. It starts with the number, which the database must not have.

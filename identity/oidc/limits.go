@@ -7,6 +7,7 @@ package oidc
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
@@ -41,13 +42,13 @@ const (
 
 // part returns the part of its number's allowance against which a request counts. It consists of the senders that match
 // a pattern. The sender's own requests count 1+weight times, so its share shrinks as the part fills.
-func (s *session) part() (pattern string, weight, size int) {
+func (q *prompt) part() (pattern string, weight, size int) {
 	switch {
-	case s.unsolicited():
-		return s.sender, 0, maxMissed
-	case !s.anonymous():
-		return s.sender, 0, maxUnapproved
-	case s.Method == methodLink: // Each link costs a message, so one address gets two.
+	case q.sender.unsolicited():
+		return string(q.sender), 0, maxMissed
+	case !q.sender.anonymous():
+		return string(q.sender), 0, maxUnapproved
+	case q.Method == methodLink: // Each link costs a message, so one address gets two.
 		return addressPrefix + "%", maxLinks/2 - 1, maxLinks
 	}
 	return addressPrefix + "%", maxStrangers/maxUnapproved - 1, maxStrangers
@@ -66,41 +67,62 @@ func allowance(perAddress, total int) int {
 	return min(perAddress, max(minPerAddress, (maxAnonymous-total+freeShares-1)/freeShares))
 }
 
+// promptLimits stores the sessions that wait for an answer, within the limits of their number and their sender.
+type promptLimits struct {
+	db         *store.Statements
+	writer     *store.Writer
+	now        func() time.Time
+	perAddress int // see Config.MaxUnapproved
+
+	mu        sync.Mutex
+	anonymous int       // the unapproved requests of all addresses
+	counted   time.Time // when they were counted
+}
+
 // currentAllowance returns the allowance of an address. Once a second, it counts the requests of all addresses, and
 // deletes the oldest ones beyond maxAnonymous.
-func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if now := t.now(); now.Sub(t.counted).Abs() >= time.Second {
-		err := t.db.QueryRowContext(ctx,
+func (l *promptLimits) currentAllowance(ctx context.Context) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now := l.now(); now.Sub(l.counted).Abs() >= time.Second {
+		err := l.db.QueryRowContext(ctx,
 			`SELECT count(*) FROM oidc_sessions WHERE sender IS NOT NULL AND sender LIKE $1 AND purge_at > $2`,
-			addressPrefix+"%", now.UnixMilli()).Scan(&t.anonymous)
+			addressPrefix+"%", now.UnixMilli()).Scan(&l.anonymous)
 		if err != nil {
 			return 0, err
 		}
-		if excess := t.anonymous - maxAnonymous; excess > 0 {
-			_, err = t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id IN (SELECT id FROM oidc_sessions
+		if excess := l.anonymous - maxAnonymous; excess > 0 {
+			_, err = l.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id IN (SELECT id FROM oidc_sessions
 				WHERE sender LIKE $1 AND purge_at > $2 ORDER BY purge_at LIMIT $3)`, addressPrefix+"%",
 				now.UnixMilli(), excess)
 			if err != nil {
 				return 0, err
 			}
 		}
-		t.counted = now
+		l.counted = now
 	}
-	return allowance(t.perAddress, t.anonymous), nil
+	return allowance(l.perAddress, l.anonymous), nil
 }
 
-// countApproval fails with reason.LoginFlood if a key, or a person at one app, has reached maxApproved.
-func (t *sessions) countApproval(did string) error {
-	t.approving.Lock()
-	defer t.approving.Unlock()
-	if period := t.now().Truncate(pageLifetime); !period.Equal(t.period) {
-		t.period = period
-		t.approvals = map[string]int{}
+// approvalLimits counts the approved logins at this instance.
+type approvalLimits struct {
+	now func() time.Time
+
+	mu     sync.Mutex
+	counts map[string]int // by the name that count was given, since period began
+	period time.Time
+}
+
+// count fails with reason.LoginFlood if a name has reached maxApproved. It names a key, or a person at one app.
+func (l *approvalLimits) count(name string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if period := l.now().Truncate(pageLifetime); !period.Equal(l.period) {
+		l.period = period
+		l.counts = map[string]int{}
 	}
-	t.approvals[did]++
-	if t.approvals[did] > maxApproved {
+	l.counts[name]++
+	if l.counts[name] > maxApproved {
 		return reason.New(reason.LoginFlood, "this person has signed in too often; wait ten minutes")
 	}
 	return nil
@@ -143,47 +165,52 @@ func (bs *browsers) trim(ctx context.Context) error {
 	return nil
 }
 
-// insertWaiting stores a new request, given the columns that save has prepared. It fails with reason.AddressFlood or
-// reason.LoginFlood if that would exceed a limit. The statement checks the limits, so they hold for all instances.
-func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any) error {
+// insert stores a draft that waits for an answer, and calls then in the same transaction, unless then is nil. It fails
+// with reason.AddressFlood or reason.LoginFlood if that would exceed a limit. The statement checks the limits, so they
+// hold for all instances.
+func (l *promptLimits) insert(ctx context.Context, s *session, then func(*store.Tx)) error {
+	columns, err := s.columns()
+	if err != nil {
+		return err
+	}
 	// One concatenation keeps the lookup on the target's index. The other keeps SQLite from planning again for each
 	// pattern.
 	query := insertSession +
 		` AND (SELECT count(*) + COALESCE(sum(CASE WHEN sender = $7 THEN CAST($10 AS BIGINT) END), 0)
 		FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' LIKE $9 || '') < CAST($11 AS BIGINT)`
-	now := t.now().UnixMilli()
-	pattern, weight, size := s.part()
+	now := l.now().UnixMilli()
+	pattern, weight, size := s.Prompt.part()
 	args := append(columns, now, pattern, weight, size)
 	allowed := 0
-	anonymous := s.anonymous()
+	anonymous := s.Prompt.sender.anonymous()
 	if anonymous {
-		var err error
-		if allowed, err = t.currentAllowance(ctx); err != nil {
+		if allowed, err = l.currentAllowance(ctx); err != nil {
 			return err
 		}
 		query += ` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`
 		args = append(args, allowed)
 	}
-	stored, err := t.writer.ExecThen(ctx, s.event, query+` ON CONFLICT DO NOTHING`, args...)
+	stored, err := l.writer.ExecThen(ctx, then, query+` ON CONFLICT DO NOTHING`, args...)
 	if err != nil {
 		return err
 	}
 	if stored {
+		s.version++
 		return nil
 	}
 	var exists bool
 	var used int
-	err = t.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM oidc_sessions WHERE id = $1),
-		(SELECT count(*) FROM oidc_sessions WHERE sender = $2 AND purge_at > $3)`, s.id, s.sender, now).Scan(&exists,
-		&used)
+	err = l.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM oidc_sessions WHERE id = $1),
+		(SELECT count(*) FROM oidc_sessions WHERE sender = $2 AND purge_at > $3)`,
+		s.id, string(s.Prompt.sender), now).Scan(&exists, &used)
 	switch {
 	case err != nil:
 		return err
 	case exists: // The browser has sent its form twice.
 		return reason.New(reason.LoginNotPending, "")
-	case s.target == "" || anonymous && used >= allowed:
+	case s.Prompt.target == "" || anonymous && used >= allowed:
 		return reason.New(reason.AddressFlood, "")
-	case s.unsolicited():
+	case s.Prompt.sender.unsolicited():
 		return reason.New(reason.LoginFlood,
 			"the person has left %d requests of this app unapproved; send matching_code=true", maxMissed)
 	}

@@ -27,7 +27,7 @@ func tabAt(n byte) *tab {
 func TestOneAddressCannotLockOthersOut(t *testing.T) {
 	t.Parallel()
 	o, alice, shop := setup(t)
-	o.sessions.perAddress = maxUnapproved + 2
+	o.promptLimits.perAddress = maxUnapproved + 2
 	flood := func(number string) *tab { return tabAt(2).open(shop.authorizeURL("openid")).enter(number) }
 	for range maxUnapproved {
 		flood(aliceNumber).shows(t, http.StatusOK, `id="code"`)
@@ -38,10 +38,10 @@ func TestOneAddressCannotLockOthersOut(t *testing.T) {
 	}
 	flood("+8613900000009").shows(t, http.StatusTooManyRequests, "your network")
 	s := o.sessions.draft(flowCode, ask{ClientID: shop.ID})
-	s.sender = o.hasher.senderOf(&http.Request{RemoteAddr: "127.0.0.2:1"})
-	expect(t, o.prompter.askPerson(t.Context(), s, methodQR, "", nil), reason.AddressFlood)
+	q := prompt{Method: methodQR, sender: o.hasher.senderOf(&http.Request{RemoteAddr: "127.0.0.2:1"})}
+	expect(t, o.prompter.askPerson(t.Context(), s, q, addressee{}), reason.AddressFlood)
 
-	for range 2 * o.sessions.perAddress { // Approved logins do not count.
+	for range 2 * o.promptLimits.perAddress { // Approved logins do not count.
 		b := tabAt(3).open(shop.authorizeURL("openid")).enter(aliceNumber)
 		alice.approve()
 		shop.claims(shop.redeem(b.result("code")))
@@ -83,7 +83,7 @@ func TestStrangersCannotBlockANumber(t *testing.T) {
 		own.open(bank.authorizeURL("openid") + "&prompt=login").enter(bobNumber)
 	}
 	list := testkit.Must(o.sessions.sentTo(t.Context(), o.hasher.target(bobNumber)))
-	if len(list) == 0 || !list[0].anonymous() {
+	if len(list) == 0 || !list[0].Prompt.sender.anonymous() {
 		t.Error("a browser counts as known for another number")
 	}
 }
@@ -94,17 +94,17 @@ func TestOnePersonCannotFloodTheTrail(t *testing.T) {
 	o.skip(o.sessions.now().Truncate(pageLifetime).Add(pageLifetime).Sub(o.sessions.now()))
 	newTab().open(shop.authorizeURL("openid")).enter(aliceNumber)
 	alice.approve()
-	if len(o.sessions.approvals) != 1 {
-		t.Fatalf("the approvals are %v", o.sessions.approvals)
+	if len(o.approvalLimits.counts) != 1 {
+		t.Fatalf("the approvals are %v", o.approvalLimits.counts)
 	}
-	for did := range o.sessions.approvals {
+	for did := range o.approvalLimits.counts {
 		for range maxApproved - 1 {
-			testkit.Must(0, o.sessions.countApproval(did))
+			testkit.Must(0, o.approvalLimits.count(did))
 		}
-		expect(t, o.sessions.countApproval(did), reason.LoginFlood)
-		testkit.Must(0, o.sessions.countApproval("another person"))
+		expect(t, o.approvalLimits.count(did), reason.LoginFlood)
+		testkit.Must(0, o.approvalLimits.count("another person"))
 		o.skip(pageLifetime)
-		testkit.Must(0, o.sessions.countApproval(did))
+		testkit.Must(0, o.approvalLimits.count(did))
 		break
 	}
 }

@@ -19,7 +19,7 @@
 // the parts that it uses as fields. It uses only parts that come earlier in these lists.
 //
 // The foundations keep state and secrets:
-//   - sessions stores logins and enforces their limits.
+//   - sessions stores logins. promptLimits bounds the unanswered ones, and approvalLimits the approved ones.
 //   - hasher hides numbers and addresses, and tokenKeys rotates the keys of tokens and cookies.
 //   - subjects derives pairwise identifiers.
 //   - peers exchanges signed messages with other operators.
@@ -155,16 +155,18 @@ type Provider struct {
 	numbers *numbers.Service
 
 	// The foundations. In all three groups, a part uses only the parts before it.
-	sessions  *sessions
-	hasher    *hasher
-	keys      *tokenKeys
-	subjects  *subjects
-	peers     *peers
-	clients   *clients
-	passkeys  *relyingParty
-	cookies   *cookies
-	responder *responder
-	audit     *releaseLog
+	sessions       *sessions
+	promptLimits   *promptLimits
+	approvalLimits *approvalLimits
+	hasher         *hasher
+	keys           *tokenKeys
+	subjects       *subjects
+	peers          *peers
+	clients        *clients
+	passkeys       *relyingParty
+	cookies        *cookies
+	responder      *responder
+	audit          *releaseLog
 
 	// The rules.
 	admission *admission

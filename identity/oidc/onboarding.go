@@ -68,7 +68,7 @@ func (p *linkPages) onLink(h func(http.ResponseWriter, *http.Request, *session) 
 		if err != nil {
 			return err
 		}
-		if s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime {
+		if s.Prompt.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime {
 			return reason.New(reason.BadOnboardingLink, "")
 		}
 		return h(w, r, s)

@@ -16,8 +16,10 @@ import (
 // buildFoundations creates the parts that keep state and secrets, and loads the keys.
 func (p *Provider) buildFoundations(ctx context.Context, issuer *url.URL) error {
 	cfg := &p.cfg
-	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now,
+	p.sessions = &sessions{db: p.reader, writer: p.writer, trail: cfg.Trail, now: cfg.Now}
+	p.promptLimits = &promptLimits{db: p.reader, writer: p.writer, now: cfg.Now,
 		perAddress: cmp.Or(cfg.MaxUnapproved, defaultPerAddress)}
+	p.approvalLimits = &approvalLimits{now: cfg.Now}
 	key, err := cfg.Secrets.Key(ctx, "oidc-target")
 	if err != nil {
 		return err
@@ -66,21 +68,24 @@ func (p *Provider) buildRules() {
 	p.releaser = &releaser{cfg: &p.cfg, sessions: p.sessions, hasher: p.hasher, peers: p.peers, clients: p.clients,
 		audit: p.audit, admission: p.admission, verifier: p.verifier, notices: p.notices, browsers: p.browsers}
 	p.approvals = &approvals{cfg: &p.cfg, sessions: p.sessions, hasher: p.hasher, subjects: p.subjects,
-		clients: p.clients}
+		clients: p.clients, approvalLimits: p.approvalLimits}
 	p.prompter = &prompter{cfg: &p.cfg, writer: p.writer, sessions: p.sessions, hasher: p.hasher, clients: p.clients,
-		passkeys: p.passkeys, approvals: p.approvals, prompts: newPrompts()}
+		passkeys: p.passkeys, approvals: p.approvals, promptLimits: p.promptLimits, prompts: newSIMPrompts()}
 }
 
 // buildEndpoints creates the parts that serve requests.
 func (p *Provider) buildEndpoints() error {
 	p.accounts = &accountPages{cfg: &p.cfg, pages: p.pages, sessions: p.sessions, passkeys: p.passkeys,
-		cookies: p.cookies, responder: p.responder, notices: p.notices, browsers: p.browsers, prompter: p.prompter}
+		cookies: p.cookies, responder: p.responder, notices: p.notices, browsers: p.browsers, prompter: p.prompter,
+		approvalLimits: p.approvalLimits}
 	p.porting = &porting{cfg: &p.cfg, writer: p.writer, pages: p.pages, numbers: p.numbers, sessions: p.sessions,
 		hasher: p.hasher, keys: p.keys, peers: p.peers, passkeys: p.passkeys, cookies: p.cookies,
-		responder: p.responder, audit: p.audit, verifier: p.verifier, prompter: p.prompter, accounts: p.accounts}
+		responder: p.responder, audit: p.audit, verifier: p.verifier, prompter: p.prompter, accounts: p.accounts,
+		approvalLimits: p.approvalLimits}
 	p.signOn = &signOn{cfg: &p.cfg, pages: p.pages, sessions: p.sessions, hasher: p.hasher, subjects: p.subjects,
 		peers: p.peers, clients: p.clients, cookies: p.cookies, responder: p.responder, admission: p.admission,
-		browsers: p.browsers, releaser: p.releaser, approvals: p.approvals, accounts: p.accounts, porting: p.porting}
+		browsers: p.browsers, releaser: p.releaser, approvals: p.approvals, accounts: p.accounts, porting: p.porting,
+		approvalLimits: p.approvalLimits}
 	p.signIn = &signInPages{cfg: &p.cfg, pages: p.pages, sessions: p.sessions, hasher: p.hasher, clients: p.clients,
 		passkeys: p.passkeys, cookies: p.cookies, responder: p.responder, admission: p.admission,
 		approvals: p.approvals, prompter: p.prompter, signOn: p.signOn}

@@ -148,7 +148,7 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
-	if err := p.sessions.countApproval(m.Phone); err != nil {
+	if err := p.approvalLimits.count(m.Phone); err != nil {
 		return err
 	}
 	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: m.newcomer()},
@@ -208,7 +208,8 @@ func (p *porting) confirmMove(w http.ResponseWriter, r *http.Request) error {
 		s := p.sessions.draft(flowAddKey, ask{ClientID: accountClient, Operator: m.Operator})
 		s.DID = a.person.DID
 		s.NewKey = &pendingKey{Passkey: person.Passkey{Key: *m.Key}, Version: a.person.Version}
-		if err := p.prompter.askPerson(r.Context(), s, methodPasskey, "", nil); err != nil {
+		q := prompt{Method: methodPasskey, sender: appSender(accountClient)}
+		if err := p.prompter.askPerson(r.Context(), s, q, addressee{}); err != nil {
 			return err
 		}
 		return p.cookies.begin(w, r, s, "")

@@ -27,21 +27,22 @@ type handover struct {
 
 // porting moves a subscriber to or from another operator.
 type porting struct {
-	cfg       *Config
-	writer    *store.Writer
-	pages     *pages.Renderer
-	numbers   *numbers.Service
-	sessions  *sessions
-	hasher    *hasher
-	keys      *tokenKeys
-	peers     *peers
-	passkeys  *relyingParty
-	cookies   *cookies
-	responder *responder
-	audit     *releaseLog
-	verifier  *numberVerifier
-	prompter  *prompter
-	accounts  *accountPages
+	cfg            *Config
+	writer         *store.Writer
+	pages          *pages.Renderer
+	numbers        *numbers.Service
+	sessions       *sessions
+	approvalLimits *approvalLimits
+	hasher         *hasher
+	keys           *tokenKeys
+	peers          *peers
+	passkeys       *relyingParty
+	cookies        *cookies
+	responder      *responder
+	audit          *releaseLog
+	verifier       *numberVerifier
+	prompter       *prompter
+	accounts       *accountPages
 }
 
 // checkDestination returns reason.NumberNotHeld unless people can port to an operator.

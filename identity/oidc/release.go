@@ -99,7 +99,7 @@ type releaser struct {
 // Most causes end their logins at once. If one has not, such as a change on the ledger, release ends this login.
 func (rl *releaser) release(ctx context.Context, s *session, withProof bool) (*release, error) {
 	r, err := rl.releaseIfValid(ctx, s, withProof)
-	if is(err, reason.LoginEnded) && s.version > 0 {
+	if is(err, reason.LoginEnded) && s.stored() {
 		if err := rl.notices.endNow(ctx, s); err != nil {
 			return nil, err
 		}
@@ -144,7 +144,7 @@ func (rl *releaser) releaseLocally(ctx context.Context, s *session, withProof bo
 		return nil, reason.New(reason.LoginEnded, "")
 	}
 	receipt := new(login.Receipt)
-	if s.Method != methodToken {
+	if s.Prompt.Method != methodToken {
 		if receipt, err = rl.cfg.Persons.Consent(ctx, s.DID, s.Local.ConsentID); err != nil {
 			return nil, err
 		}
@@ -266,7 +266,7 @@ func approver(ctx context.Context, persons *person.Service, s *session) (*person
 		return nil, nil, err
 	}
 	key := who.Key(s.Local.KeyID)
-	if s.Method == methodToken { // The token stands for the SIM, until the number gets another.
+	if s.Prompt.Method == methodToken { // The token stands for the SIM, until the number gets another.
 		key = &person.Key{Key: login.Key{Kind: login.Card}, AddedAt: who.SIMChangedAt}
 	}
 	// A removed key may have been added again.

@@ -15,6 +15,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 )
 
+// A sender is the name under which a request counts against the limits.
+type sender string
+
 // Senders, and the starts of their names.
 const (
 	addressPrefix = "address:" // any browser, by its address
@@ -27,31 +30,35 @@ const (
 // passPeriod is how often a number's pass changes. The previous one still works.
 const passPeriod = time.Hour
 
-func (s *session) anonymous() bool { return strings.HasPrefix(s.sender, addressPrefix) }
+// appSender returns the sender of an app's request that the person has caused.
+func appSender(clientID string) sender { return sender(appPrefix + clientID) }
+
+// anonymous reports whether the sender is a browser of which only the address is known.
+func (s sender) anonymous() bool { return strings.HasPrefix(string(s), addressPrefix) }
 
 // unsolicited reports whether one tap approves a request that the person may not have caused.
-func (s *session) unsolicited() bool { return strings.HasPrefix(s.sender, cibaPrefix) }
+func (s sender) unsolicited() bool { return strings.HasPrefix(string(s), cibaPrefix) }
 
 // party names who caused a request, for the limits that all numbers share.
 func (s *session) party() string {
-	if s.anonymous() || s.Flow == flowCIBA {
-		return s.sender
+	if s.Prompt.sender.anonymous() || s.Flow == flowCIBA {
+		return string(s.Prompt.sender)
 	}
-	return s.target
+	return s.Prompt.target
 }
 
 // senderOf returns the name under which a browser's requests count. The database does not get the address itself.
-func (h *hasher) senderOf(r *http.Request) string {
-	return addressPrefix + h.sum(share.Client(r.RemoteAddr))
+func (h *hasher) senderOf(r *http.Request) sender {
+	return sender(addressPrefix + h.sum(share.Client(r.RemoteAddr)))
 }
 
 // sendersOf returns the senders as which a browser may ask a number, best first. It reads no record, so that the
 // response is the same for all numbers.
-func (c *cookies) sendersOf(r *http.Request, number string) (senders []string) {
+func (c *cookies) sendersOf(r *http.Request, number string) (senders []sender) {
 	known := cookie(r, c.siteCookie(knownCookie))
 	owner, _, _ := strings.Cut(known, ".")
 	if owner != "" && matches(digest(c.hasher.knownMark(number, owner)), known) {
-		senders = append(senders, knownPrefix+owner)
+		senders = append(senders, sender(knownPrefix+owner))
 	}
 	typed := strings.ToUpper(strings.Join(strings.Fields(r.PostFormValue("pass")), ""))
 	for _, shown := range []string{typed, cookie(r, c.siteCookie(passCookie))} {
@@ -73,11 +80,11 @@ func (h *hasher) pass(number string, at time.Time) string {
 }
 
 // passFor returns the pass that a request takes to the phone, or "".
-func (h *hasher) passFor(s *session, number string) string {
-	if !s.anonymous() {
+func (h *hasher) passFor(from sender, number string, askedAt time.Time) string {
+	if !from.anonymous() {
 		return ""
 	}
-	return h.pass(number, s.AskedAt)
+	return h.pass(number, askedAt)
 }
 
 // knownMark returns the cookie of a browser in which a number has signed in. The owner stands for the person, so that a
@@ -88,7 +95,7 @@ func (h *hasher) knownMark(number, owner string) string {
 
 // rememberNumber gives that cookie to a browser whose request to a number has been approved.
 func (c *cookies) rememberNumber(w http.ResponseWriter, r *http.Request, s *session) {
-	if s.State != stateApproved || s.Method != methodPhone {
+	if s.State != stateApproved || s.Prompt.Method != methodPhone {
 		return
 	}
 	if who, err := c.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.

@@ -2,18 +2,12 @@ package oidc
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/json"
-	"fmt"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
-	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -54,54 +48,86 @@ const (
 	methodToken   = "token" // an operator token, which needs no answer
 )
 
-// A session is one login. It holds secrets only as hashes, and neither attributes nor phone numbers.
+// A session is one login, as a row of oidc_sessions has it. Every field is stored; see sessiontable.go. A session holds
+// secrets only as hashes, and neither attributes nor phone numbers.
 type session struct {
-	id        string
-	version   int64
-	target    string // see hasher.target
-	sender    string // see limits.go
-	purgeAt   time.Time
-	outcome   *audittrail.Event // for the audit trail, with the next save
-	companion *session          // a browser's session to store with the next save
-	effect    func(*store.Tx)   // further statements for the next save
-	event     func(*store.Tx)   // queues an event for the webhook when the session is first stored
-	language  string            // of the browser, for that event
+	id      string
+	version int64     // counts the changes of the row, and is 0 until the session is stored
+	purgeAt time.Time // when the row is deleted
 
 	Flow     flow      `json:"flow"`
 	State    state     `json:"state"`
 	Deadline time.Time `json:"deadline"` // of the current state
 	Ask      ask       `json:"ask"`
 
-	Method  string    `json:"method,omitempty"`
-	AskedAt time.Time `json:"asked_at,omitzero"`
-	Offered []string  `json:"offered,omitempty"` // the claims that remain after the consent screen
-	Code    string    `json:"code,omitempty"`    // the matching code
+	// These fields are set when the provider asks the person.
+	Prompt  prompt    `json:"-"`                 // see sessionData
+	AskedAt time.Time `json:"asked_at,omitzero"` // browsers.issue sets it again
+
+	// These fields are set by the person's answer.
+	DID     string      `json:"did,omitempty"`
+	Subject string      `json:"subject,omitempty"` // the pairwise identifier
+	Scopes  []string    `json:"scopes,omitempty"`  // as granted
+	Local   *approval   `json:"local,omitempty"`   // set for the operator's own subscriber
+	Remote  *visit      `json:"remote,omitempty"`  // set for another operator's subscriber
+	Refusal reason.Code `json:"refusal,omitempty"` // why the session was denied, unless the person denied it
+
+	// These fields say who may use the result.
+	Browser       string       `json:"browser,omitempty"`        // the id of the session of the login's browser
+	Secret        []byte       `json:"secret,omitempty"`         // hash of the code, auth_req_id, ticket or cookie
+	Refresh       refreshToken `json:"-"`                        // see sessionData
+	NumberChecked bool         `json:"number_checked,omitempty"` // the app has used its one call of Number Verification
+
+	// These fields serve the registration of a passkey.
+	Challenge string      `json:"challenge,omitempty"`
+	NewKey    *pendingKey `json:"new_key,omitempty"`
+}
+
+// A prompt says how a person is asked to approve a login, and what they are shown.
+type prompt struct {
+	Method  string   `json:"method,omitempty"`
+	Offered []string `json:"offered,omitempty"` // the claims that remain after the consent screen
+	Code    string   `json:"code,omitempty"`    // the matching code
 	// ByPasskey is set if a passkey may approve a CIBA request.
 	ByPasskey bool `json:"by_passkey,omitempty"`
-	// Personal is set if the consent screen waits until the person is known; see consent.go. Once DID is set, that
-	// screen lists the claims in Offered, and those in Declined start turned off. So they do on the approval page.
-	Personal bool     `json:"personal,omitempty"`
+	// Personal is set if the consent screen waits until the person is known; see consent.go.
+	Personal bool `json:"personal,omitempty"`
+	// Declined has the claims that start turned off on the person's own consent screen, and on the approval page.
 	Declined []string `json:"declined,omitempty"`
 
-	DID     string    `json:"did,omitempty"`
-	Subject string    `json:"subject,omitempty"` // the pairwise identifier
-	Scopes  []string  `json:"scopes,omitempty"`  // as granted
-	Local   *approval `json:"local,omitempty"`   // set for the operator's own subscriber
-	Remote  *visit    `json:"remote,omitempty"`  // set for another operator's subscriber
+	// The prompt counts against the limits of these two until it is approved. Each has a column of its own.
+	sender sender
+	target string // see hasher.target
+}
 
-	Refusal reason.Code `json:"refusal,omitempty"` // why the session was denied, unless the person denied it
-	Browser string      `json:"browser,omitempty"` // the id of the session of the login's browser
+// settle ends an approved prompt. It no longer counts against any limit, and the approval has its claims.
+func (q *prompt) settle() {
+	q.sender = ""
+	q.target = ""
+	q.Offered = nil
+	q.Declined = nil
+}
 
-	Secret  []byte `json:"secret,omitempty"`  // hash of the code, auth_req_id, ticket or cookie
-	Refresh []byte `json:"refresh,omitempty"` // hash of the current refresh token
-	Family  []byte `json:"family,omitempty"`  // hash of its start; see familyOf
+// A refreshToken is what the provider keeps of a login's refresh token. The zero value matches no token.
+type refreshToken struct {
+	Hash      []byte    `json:"refresh,omitempty"`   // of the current token
+	Family    []byte    `json:"family,omitempty"`    // hash of its start; see familyOf
+	RotatedAt time.Time `json:"rotated_at,omitzero"` // when Hash last changed
+}
 
-	RotatedAt time.Time `json:"rotated_at,omitzero"` // when Refresh last changed
+func newRefreshToken(token string) refreshToken {
+	return refreshToken{Hash: digest(token), Family: digest(familyOf(token))}
+}
 
-	NumberChecked bool `json:"number_checked,omitempty"` // whether the app has used its one call of Number Verification
+func (t *refreshToken) isCurrent(token string) bool { return matches(t.Hash, token) }
 
-	Challenge string      `json:"challenge,omitempty"` // of a passkey's registration on the account page
-	NewKey    *pendingKey `json:"new_key,omitempty"`
+// inFamily reports whether a token belongs to this login, even if a newer one has replaced it.
+func (t *refreshToken) inFamily(token string) bool { return matches(t.Family, familyOf(token)) }
+
+// rotate replaces the current token by the next one of its family.
+func (t *refreshToken) rotate(next string, now time.Time) {
+	t.Hash = digest(next)
+	t.RotatedAt = now
 }
 
 // An ask holds the parameters of an app's authorization request.
@@ -168,204 +194,19 @@ func (s *session) advance(to state, deadline time.Time) {
 // denial returns the reason why a session was denied.
 func (s *session) denial() error { return reason.New(cmp.Or(s.Refusal, reason.LoginDenied), "") }
 
-// conclude makes the next save record a person's answer in the audit trail.
-func (s *session) conclude(did, result, detail string) {
+// stored reports whether the session has a row. Until then it exists only in a request or in a browser's cookie.
+func (s *session) stored() bool { return s.version > 0 }
+
+// loginEvent returns the audit event for a person's answer to the session.
+func (s *session) loginEvent(did, result, detail string) audittrail.Event {
 	if s.Local != nil && result == audittrail.OK {
 		detail += claimsDetail(s.Local.Claims)
 	}
-	s.outcome = &audittrail.Event{
+	return audittrail.Event{
 		Actor:  "person:" + did,
 		Action: "person.login",
 		Target: "app:" + s.Ask.ClientID,
 		Result: result,
 		Detail: "flow=" + string(s.Flow) + " " + detail,
 	}
-}
-
-// sessions is the table oidc_sessions.
-type sessions struct {
-	db     *store.Statements
-	writer *store.Writer
-	trail  *audittrail.Trail
-	now    func() time.Time
-
-	perAddress int // see Config.MaxUnapproved
-	mu         sync.Mutex
-	anonymous  int       // the unapproved requests of all addresses
-	counted    time.Time // when they were counted
-
-	approving sync.Mutex
-	approvals map[string]int // by DID, since period began
-	period    time.Time
-}
-
-// EndSessions ends every login. After a restore, the database has codes and tokens that were used or revoked since.
-func EndSessions(tx *store.Tx) { tx.Change(`DELETE FROM oidc_sessions`) }
-
-// draft returns a session that is not stored yet.
-func (t *sessions) draft(f flow, a ask) *session {
-	s := &session{id: login.NewID(), Flow: f, Ask: a}
-	s.advance(stateNew, t.now().Add(pageLifetime))
-	return s
-}
-
-func (t *sessions) expired(s *session) bool { return !t.now().Before(s.Deadline) }
-
-const insertSession = `INSERT INTO oidc_sessions (id, version, target, did, data, purge_at, sender)
-	SELECT $1, CAST($2 AS BIGINT) + 1, $3, $4, $5, CAST($6 AS BIGINT), $7 WHERE TRUE`
-
-// columns returns the arguments of insertSession.
-func (s *session) columns() ([]any, error) {
-	data, err := json.Marshal(s)
-	return []any{s.id, s.version, store.Nullable(s.target), store.Nullable(s.DID), string(data), s.purgeAt.UnixMilli(),
-		store.Nullable(s.sender)}, err
-}
-
-// sideEffects returns the function that writes a session's outcome, companion and effect, or nil if it has none.
-func (t *sessions) sideEffects(s *session) (_ func(*store.Tx), err error) {
-	var companion []any
-	if s.companion != nil {
-		companion, err = s.companion.columns()
-	} else if s.effect == nil && (s.outcome == nil || t.trail == nil) {
-		return nil, nil
-	}
-	return func(tx *store.Tx) {
-		if companion != nil { // An ended session has no DID, so it stays ended.
-			tx.Change(insertSession+` ON CONFLICT (id) DO UPDATE SET data = excluded.data, purge_at = excluded.purge_at
-				WHERE oidc_sessions.did = excluded.did`, companion...)
-		}
-		if s.effect != nil {
-			s.effect(tx)
-		}
-		if s.outcome != nil {
-			t.trail.Record(tx, *s.outcome)
-		}
-	}, err
-}
-
-// save stores a draft or changes a session, unless another request has done so first (reason.LoginNotPending).
-func (t *sessions) save(ctx context.Context, s *session) error {
-	columns, err := s.columns()
-	if err != nil {
-		return err
-	}
-	record, err := t.sideEffects(s)
-	if err != nil {
-		return err
-	}
-	saved := true
-	switch {
-	case s.version > 0:
-		saved, err = t.writer.ExecThen(ctx, record,
-			`UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5,
-			purge_at = $6, sender = $7 WHERE id = $1 AND version = $2`, columns...)
-	case s.State == stateWaiting:
-		err = t.insertWaiting(ctx, s, columns)
-	default:
-		saved, err = t.writer.ExecThen(ctx, record, insertSession+` ON CONFLICT DO NOTHING`, columns...)
-	}
-	if err != nil {
-		return fmt.Errorf("storing a login: %w", err)
-	}
-	if !saved {
-		return reason.New(reason.LoginNotPending, "")
-	}
-	s.version++
-	s.outcome = nil
-	s.companion = nil
-	s.effect = nil
-	return nil
-}
-
-// delete erases a session and records its outcome, unless it has ended already. Its id remains for as long as the
-// browser's cookie could begin the session again. It tells no app; see logoutQueue.end.
-func (t *sessions) delete(tx *store.Tx, s *session) (deleted bool) {
-	deleted = tx.Change(`UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
-		data = $2, purge_at = $3 WHERE id = $1 AND data <> $2`,
-		s.id, `{"state":"`+string(stateEnded)+`"}`, t.now().Add(pageLifetime).UnixMilli())
-	if deleted && s.outcome != nil {
-		t.trail.Record(tx, *s.outcome)
-	}
-	return deleted
-}
-
-const selectSessions = `SELECT id, version, COALESCE(target, ''), COALESCE(sender, ''), data, purge_at
-	FROM oidc_sessions WHERE purge_at > $1 AND `
-
-// get returns a session, or reason.LoginNotPending.
-func (t *sessions) get(ctx context.Context, id string) (*session, error) {
-	if !login.ValidID(id) {
-		return nil, reason.New(reason.LoginNotPending, "")
-	}
-	var s *session
-	found, err := store.Found(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id),
-		newSession(&s)...)
-	if err != nil {
-		return nil, err
-	}
-	if !found {
-		return nil, reason.New(reason.LoginNotPending, "")
-	}
-	return s, nil
-}
-
-// named returns the session that a token names. The caller must check the token.
-func (t *sessions) named(ctx context.Context, token string) (*session, error) {
-	return t.get(ctx, token[:min(len(token), idLength)])
-}
-
-// bySecret returns the session of a flow whose Secret is this token, or reason.LoginNotPending.
-func (t *sessions) bySecret(ctx context.Context, f flow, token string) (*session, error) {
-	s, err := t.named(ctx, token)
-	if err != nil {
-		return nil, err
-	}
-	if s.Flow != f || !matches(s.Secret, token) {
-		return nil, reason.New(reason.LoginNotPending, "")
-	}
-	return s, nil
-}
-
-// sentTo returns the unapproved sessions of a target, newest first.
-func (t *sessions) sentTo(ctx context.Context, target string) ([]*session, error) {
-	return store.Collect(ctx, t.db, newSession, selectSessions+`target = $2 ORDER BY purge_at DESC`,
-		t.now().UnixMilli(), target)
-}
-
-// of returns the approved sessions of a person, newest first.
-func (t *sessions) of(ctx context.Context, did string) ([]*session, error) {
-	list, err := store.Collect(ctx, t.db, newSession, selectSessions+`did = $2`, t.now().UnixMilli(), did)
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(list, func(a, b *session) int { return b.AskedAt.Compare(a.AskedAt) })
-	return list, nil
-}
-
-// atApp returns some of the approved sessions of an app whose ids follow after, in order. It scans the table, because
-// an index would slow every login down for the sake of a rare change.
-func (t *sessions) atApp(ctx context.Context, clientID, after string) ([]*session, error) {
-	return store.Collect(ctx, t.db, newSession,
-		selectSessions+`id > $2 AND sender IS NULL AND data LIKE $3 ORDER BY id LIMIT 500`,
-		t.now().UnixMilli(), after, `%"ask":{"client_id":"`+clientID+`"%`)
-}
-
-// within returns the approved sessions of a person as a transaction sees them. A failure fails the transaction.
-func (t *sessions) within(tx *store.Tx, did string) []*session {
-	list, err := store.Collect(tx.Context(), tx, newSession, selectSessions+`did = $2`, t.now().UnixMilli(), did)
-	tx.Fail(err)
-	return list
-}
-
-// newSession allocates a session, and returns the destinations of the columns of selectSessions.
-func newSession(into **session) []any {
-	s := new(session)
-	*into = s
-	return []any{&s.id, &s.version, &s.target, &s.sender, store.JSON(s), store.Millis(&s.purgeAt)}
-}
-
-// deny ends a session. It keeps counting against its number's limit.
-func (t *sessions) deny(ctx context.Context, s *session) error {
-	s.State = stateDenied
-	return t.save(ctx, s)
 }

@@ -52,7 +52,7 @@ func (p *signInPages) mount(mux *http.ServeMux) {
 
 // frame returns the data that all pages of a session show.
 func (p *signInPages) frame(s *session) (pages.Login, error) {
-	app, err := p.clients.app(s)
+	app, err := p.clients.app(s.Ask.ClientID)
 	if err != nil {
 		return pages.Login{}, err
 	}
@@ -70,8 +70,8 @@ func (p *signInPages) frame(s *session) (pages.Login, error) {
 
 // showSignIn shows the current step of a session, or sends the browser on once the person has answered.
 func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *session) error {
-	if s.State == stateApproved && s.Local != nil && !s.Personal { // The phone may have withheld more claims.
-		p.rememberDeclined(w, r, s, without(claimsOf(s.Ask.Scopes), s.Local.Claims...), s.Local.Claims)
+	if s.State == stateApproved && s.Local != nil && !s.Prompt.Personal { // The phone may have withheld more claims.
+		p.rememberDeclined(w, r, s.Ask.ClientID, without(claimsOf(s.Ask.Scopes), s.Local.Claims...), s.Local.Claims)
 	}
 	if s.State == stateDenied || s.State == stateApproved {
 		return p.signOn.conclude(w, r, s)
@@ -88,7 +88,7 @@ func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *sess
 		if err != nil {
 			return err
 		}
-		page := consentPage(frame, s.Declined)
+		page := consentPage(frame, s.Prompt.Declined)
 		page.Personal = true
 		page.Name = who.Name
 		page.Handle = cmp.Or(who.Phone, who.ID)
@@ -97,8 +97,8 @@ func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *sess
 	}
 	p.pages.Render(w, r, http.StatusOK, pages.Waiting{
 		Login:   frame,
-		Method:  s.Method,
-		Code:    s.Code,
+		Method:  s.Prompt.Method,
+		Code:    s.Prompt.Code,
 		Phone:   cookie(r, hintCookie),
 		App:     p.cfg.Phones.App,
 		SIM:     p.cfg.Phones.SIM != nil,
@@ -135,7 +135,8 @@ func (p *signInPages) showMethods(w http.ResponseWriter, r *http.Request, s *ses
 		WantsPasskey: slices.Equal(s.Ask.Preferred, []string{ACRPasskey}) || !s.Ask.allows(methodPhone),
 	}
 	if s.Flow == flowCode {
-		others, _ := p.admission.homes(r.Context(), s) // The operator's own subscribers can sign in without the list.
+		// The operator's own subscribers can sign in without the list.
+		others, _ := p.admission.homes(r.Context(), s.Ask.ClientID)
 		for _, o := range others {
 			page.Operators = append(page.Operators, pages.Operator{ID: o.Name, Name: p.cfg.displayName(o.Name)})
 		}
@@ -172,17 +173,23 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	if method != methodLink {
 		asked = claimsOf(s.Ask.Scopes)
 	}
+	q := prompt{Method: method, Offered: intersect(asked, r.PostForm["claim"])}
 	if method != methodLink && r.PostFormValue("consent") == "" {
-		shown, err := p.showConsent(w, r, s, method, number)
+		frame, err := p.frame(s)
 		if err != nil {
 			return err
 		}
-		if shown {
+		switch {
+		case frame.Summary.SignInOnly():
+		case method == methodPasskey:
+			q.Personal = true // The consent screen comes after the person is known.
+		default:
+			p.showConsent(w, r, consentPage(frame, declinedIn(r, s.Ask.ClientID)), method, number)
 			return nil
 		}
 	}
-	offered := intersect(asked, r.PostForm["claim"])
-	switch err := p.askFromBrowser(r, s, method, number, offered); {
+
+	switch err := p.askFromBrowser(r, s, q, number); {
 	case is(err, reason.LoginFlood):
 		return refuse(http.StatusTooManyRequests, "flood")
 	case is(err, reason.AddressFlood):
@@ -195,66 +202,53 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	if number != "" {
 		p.cookies.set(w, hintCookie, number, signInPath(s.id), pageLifetime)
 	}
-	if !s.Personal {
-		p.rememberDeclined(w, r, s, without(asked, offered...), nil)
+	if !s.Prompt.Personal {
+		p.rememberDeclined(w, r, s.Ask.ClientID, without(asked, q.Offered...), nil)
 	}
 	http.Redirect(w, r, signInPath(s.id), http.StatusSeeOther)
 	return nil
 }
 
 // askFromBrowser is askPerson for a browser's request. It uses the first allowance that has room.
-func (p *signInPages) askFromBrowser(r *http.Request, s *session, method, number string, offered []string) (err error) {
-	s.language = p.pages.Language(r)
-	for _, s.sender = range p.cookies.sendersOf(r, number) {
-		if err = p.prompter.askPerson(r.Context(), s, method, number, offered); !is(err, reason.LoginFlood) {
+func (p *signInPages) askFromBrowser(r *http.Request, s *session, q prompt, number string) (err error) {
+	to := addressee{number: number, language: p.pages.Language(r)}
+	for _, from := range p.cookies.sendersOf(r, number) {
+		q.sender = from
+		err = p.prompter.askPerson(r.Context(), s, q, to)
+		if !is(err, reason.LoginFlood) {
 			break
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if s.Personal {
+	if s.Prompt.Personal {
 		return p.signOn.skipIdentification(r, s)
 	}
 	return nil
 }
 
-// showConsent shows the consent screen, and reports whether it has. It comes before the signature, which must cover
-// the person's choice. For a passkey, it only notes that the screen comes after the person is known.
-func (p *signInPages) showConsent(
-	w http.ResponseWriter, r *http.Request, s *session, method, number string,
-) (bool, error) {
-	frame, err := p.frame(s)
-	if err != nil {
-		return false, err
-	}
-	if frame.Summary.SignInOnly() {
-		return false, nil
-	}
-	s.Personal = method == methodPasskey
-	if s.Personal {
-		return false, nil
-	}
-	page := consentPage(frame, declinedIn(r, s))
+// showConsent shows the consent screen for a card. It comes before the signature, which must cover the person's choice.
+// Its form repeats what the person has entered on the first page.
+func (p *signInPages) showConsent(w http.ResponseWriter, r *http.Request, page pages.Consent, method, number string) {
 	page.Method = method
 	page.Phone = number
 	page.Pass = r.PostFormValue("pass")
 	p.pages.Render(w, r, http.StatusOK, page)
-	return true, nil
 }
 
 // declinedIn returns what was last declined in this browser. It serves a screen for a person who is not known yet.
 // Anybody can forge the cookie, so it decides only which boxes start turned off.
-func declinedIn(r *http.Request, s *session) []string {
-	return strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
+func declinedIn(r *http.Request, clientID string) []string {
+	return strings.Split(cookie(r, declinedCookie+clientID), ".")
 }
 
 // rememberDeclined updates what declinedIn returns. A claim that this login has not asked for keeps its state.
 func (p *signInPages) rememberDeclined(
-	w http.ResponseWriter, r *http.Request, s *session, declined, released []string,
+	w http.ResponseWriter, r *http.Request, clientID string, declined, released []string,
 ) {
-	name := declinedCookie + s.Ask.ClientID
-	others := without(declinedIn(r, s), slices.Concat(declined, released, []string{""})...)
+	name := declinedCookie + clientID
+	others := without(declinedIn(r, clientID), slices.Concat(declined, released, []string{""})...)
 	value := strings.Join(slices.Concat(others, declined), ".")
 	if value != "" {
 		p.cookies.set(w, name, value, "/login/", phone.ConsentLifetime*time.Second)
@@ -285,7 +279,7 @@ func (p *signInPages) restart(w http.ResponseWriter, r *http.Request, s *session
 // cancel denies a session. If it has not been stored, only the browser's copy changes.
 func (p *signInPages) cancel(w http.ResponseWriter, r *http.Request, s *session) (err error) {
 	switch {
-	case s.version == 0:
+	case !s.stored():
 		s.State = stateDenied
 		err = p.cookies.bind(w, r, s)
 	case s.State != stateDenied:

@@ -23,21 +23,22 @@ import (
 // signOn routes a browser's login. It reuses the browser's session, or sends the browser to the sign-in pages or to its
 // home operator. It then delivers the result to the party that asked.
 type signOn struct {
-	cfg       *Config
-	pages     *pages.Renderer
-	sessions  *sessions
-	hasher    *hasher
-	subjects  *subjects
-	peers     *peers
-	clients   *clients
-	cookies   *cookies
-	responder *responder
-	admission *admission
-	browsers  *browsers
-	releaser  *releaser
-	approvals *approvals
-	accounts  *accountPages
-	porting   *porting
+	cfg            *Config
+	pages          *pages.Renderer
+	sessions       *sessions
+	approvalLimits *approvalLimits
+	hasher         *hasher
+	subjects       *subjects
+	peers          *peers
+	clients        *clients
+	cookies        *cookies
+	responder      *responder
+	admission      *admission
+	browsers       *browsers
+	releaser       *releaser
+	approvals      *approvals
+	accounts       *accountPages
+	porting        *porting
 }
 
 // enter starts a login for an app. It shows the sign-in page unless the browser's session counts. The number is the
@@ -49,7 +50,7 @@ func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, numb
 		return err
 	case b != nil && b.Remote != nil && s.Flow == flowCode:
 		// Only the home operator knows whether the login still counts.
-		if home, err := so.admission.home(r.Context(), s, b.Remote.Operator); err == nil {
+		if home, err := so.admission.home(r.Context(), s.Ask.ClientID, b.Remote.Operator); err == nil {
 			if err := so.cookies.bind(w, r, s); err != nil {
 				return err
 			}
@@ -58,7 +59,7 @@ func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, numb
 	case b != nil && b.Local != nil:
 		err := so.reuse(r, s, b, number)
 		if err == nil {
-			return so.conclude(w, r, s)
+			return so.conclude(w, r, s, s.loginEvent(s.DID, audittrail.OK, "method=session acr="+s.Local.ACR))
 		}
 		if !is(err, reason.ApprovalRequired, reason.LoginEnded, reason.LoginFlood, reason.UnknownPerson,
 			reason.RecordMismatch) {
@@ -107,7 +108,7 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 	ctx := r.Context()
 	a := &s.Ask
 	last := b.Local
-	if _, err := so.clients.app(s); err != nil {
+	if _, err := so.clients.app(s.Ask.ClientID); err != nil {
 		return err
 	}
 	who, key, err := approver(ctx, so.cfg.Persons, b)
@@ -127,7 +128,7 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 		return reason.New(reason.ApprovalRequired, "")
 	}
 	// Each app has its own count, so that one app cannot use up the person's logins.
-	if err := so.sessions.countApproval(who.DID + " " + a.ClientID); err != nil {
+	if err := so.approvalLimits.count(who.DID + " " + a.ClientID); err != nil {
 		return err
 	}
 	if s.Subject, err = so.subjects.of(ctx, who.DID, true, who.Seed(), a.ClientID); err != nil {
@@ -138,7 +139,6 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 	s.Browser = b.id
 	s.Scopes = grantedScopes(a.Scopes, d.claims)
 	s.advance(stateApproved, so.cfg.Now().Add(answerLifetime))
-	s.conclude(who.DID, audittrail.OK, "method=session acr="+last.ACR)
 	return nil
 }
 
@@ -167,15 +167,18 @@ func (so *signOn) skipIdentification(r *http.Request, s *session) error {
 }
 
 // conclude delivers the result of an approved or denied session to the party that started it.
-func (so *signOn) conclude(w http.ResponseWriter, r *http.Request, s *session) error {
+//
+// A login that needed no prompt has not been stored yet. The caller then passes the audit event of its approval, so
+// that one commit stores the session, its secret and the event.
+func (so *signOn) conclude(w http.ResponseWriter, r *http.Request, s *session, events ...audittrail.Event) error {
 	so.cookies.rememberNumber(w, r, s)
 	switch {
 	case s.State == stateApproved && so.sessions.expired(s):
 		return reason.New(reason.LoginExpired, "")
 	case s.Flow == flowCode:
-		return so.finish(w, r, s)
+		return so.finish(w, r, s, events...)
 	case s.Flow == flowOperator:
-		return so.sendBack(w, r, s)
+		return so.sendBack(w, r, s, events...)
 	case s.Flow == flowAccount && s.State == stateApproved:
 		return so.accounts.openAccount(w, r, s)
 	case s.Flow == flowAddKey && s.State == stateApproved && s.NewKey.Endorsement != nil:
@@ -186,7 +189,8 @@ func (so *signOn) conclude(w http.ResponseWriter, r *http.Request, s *session) e
 }
 
 // finish sends the browser of an approved or denied session to the app. The caller has checked the browser.
-func (so *signOn) finish(w http.ResponseWriter, r *http.Request, s *session) error {
+// The events are recorded only if the app gets a code.
+func (so *signOn) finish(w http.ResponseWriter, r *http.Request, s *session, events ...audittrail.Event) error {
 	app, err := so.clients.checkRedirect(r.Context(), s.Ask)
 	if err != nil {
 		return err
@@ -198,7 +202,7 @@ func (so *signOn) finish(w http.ResponseWriter, r *http.Request, s *session) err
 		so.responder.respond(w, r, s.Ask, errorParameters(so.responder.protocolError(s.denial())))
 		return nil
 	}
-	code, err := so.browsers.issue(w, r, s, answerLifetime)
+	code, err := so.browsers.issue(w, r, s, answerLifetime, events...)
 	if err != nil {
 		return err
 	}

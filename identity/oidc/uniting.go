@@ -63,7 +63,7 @@ func Switch(ctx context.Context, db *store.DB, vault *secrets.Store, consortium 
 	lq := &logoutQueue{cfg: &Config{Now: now}, sessions: &sessions{now: now}}
 	for more := true; more; {
 		err := store.Transact(ctx, db, func(tx *store.Tx) error {
-			page, err := store.Collect(ctx, tx, newSession, selectSessions+`did IS NOT NULL ORDER BY did LIMIT 1000`,
+			page, err := store.Collect(ctx, tx, scanSession, selectSessions+`did IS NOT NULL ORDER BY did LIMIT 1000`,
 				now().UnixMilli())
 			if err != nil {
 				return err
