@@ -195,7 +195,7 @@ func followMembers(
 	if _, err := get.Into(record.KindChannel, nil, &ours); err != nil {
 		return err
 	}
-	if ours.MainSet == nil {
+	if ours.Main == nil || ours.MainSet == nil { // The record is unverified, so a node can leave out either.
 		return reason.New(reason.MainProof, "this channel has no main channel")
 	}
 	if _, err := record.GetterOf(ctx, main).Into(record.KindChannel, nil, &theirs); err != nil {
