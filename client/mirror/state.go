@@ -153,6 +153,7 @@ func (s *State) Lookup(hash ledger.Hash) (*Certificate, error) {
 	return c, err
 }
 
+// read returns the certificate with a hash, or nil if the mirror does not have it.
 func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 	var r certificateRecord
 	found, err := load(s.snapshot, hashKey(keyCertificate, hash), &r)
