@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -180,7 +179,7 @@ func (b *distanceBench) position(offset int) (at int, err error) {
 
 // latencies measures each latency without the delay, and then with it.
 func (b *distanceBench) latencies(r *distanceFigures) error {
-	bare, err := order.NewBaseline(b.path("raft"), b.members, b.line.to)
+	bare, err := newRaftBaseline(b.path("raft"), b.members, b.line.to)
 	if err != nil {
 		return err
 	}
@@ -210,7 +209,7 @@ func (b *distanceBench) latencies(r *distanceFigures) error {
 }
 
 // sample returns the times for a receipt and a revocation at the leader, the same at a follower, and a Raft commit.
-func (b *distanceBench) sample(bare *order.Baseline) (took []time.Duration, _ error) {
+func (b *distanceBench) sample(bare *raftBaseline) (took []time.Duration, _ error) {
 	ders, err := b.devices(2)
 	if err != nil {
 		return nil, err

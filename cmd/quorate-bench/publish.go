@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
-	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/verify"
 )
 
@@ -195,7 +194,7 @@ func (b *publishBench) postQuantum(r *publishFigures) error {
 // latency alternates between one bare Raft commit and one publication on the idle consortium. It also times the
 // verification of each receipt.
 func (b *publishBench) latency(r *publishFigures) error {
-	bare, err := order.NewBaseline(b.path("raft"), b.members, nil)
+	bare, err := newRaftBaseline(b.path("raft"), b.members, nil)
 	if err != nil {
 		return err
 	}

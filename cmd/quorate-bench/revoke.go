@@ -15,7 +15,6 @@ import (
 	xocsp "golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/order"
 )
 
 func newBenchRevoke() *cobra.Command {
@@ -108,7 +107,7 @@ func (b *revokeBench) run() (_ figures, err error) {
 	if err != nil {
 		return nil, err
 	}
-	bare, err := order.NewBaseline(b.path("raft"), b.members, nil)
+	bare, err := newRaftBaseline(b.path("raft"), b.members, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -62,9 +62,9 @@ func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 	if b.Header.Log != a.log {
 		return fmt.Errorf("a block of log %d in log %d", b.Header.Log, a.log)
 	}
-	// Accept blocks of earlier views from a banned proposer, because a later leader may have to replicate them.
-	if a.evidence.isBanned(b.Header.Proposer) && view >= a.ordering.leaderView().view {
-		return fmt.Errorf("the proposer of height %d is banned for signing two blocks at one height", b.Header.Height)
+	// Accept blocks of earlier views from an excluded proposer, because a later leader may have to replicate them.
+	if a.evidence.isExcluded(b.Header.Proposer) && view >= a.ordering.leaderView().view {
+		return fmt.Errorf("the proposer of height %d is excluded for signing two blocks at one height", b.Header.Height)
 	}
 	// A block beyond the next height may be signed by a member set that this node has not executed yet. Its proposer is
 	// checked when the block is executed.

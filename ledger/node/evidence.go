@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// evidence stores the proofs that members have misbehaved, and bans the leaders among them. It writes on the loop.
+// evidence stores the proofs that members have misbehaved, and excludes the leaders among them. It writes on the loop.
 type evidence struct {
 	cfg    *Config
 	store  *final.Store
@@ -28,8 +28,8 @@ type evidence struct {
 	roster *roster
 	peers  *peers
 
-	banned  atomic.Pointer[map[ledger.Hash]bool] // block keys that provably equivocated
-	accused map[string]bool                      // members against which evidence was logged; owned by the loop
+	excluded atomic.Pointer[map[ledger.Hash]bool] // block keys that provably equivocated
+	accused  map[string]bool                      // members against which evidence was logged; owned by the loop
 
 	processing sync.Mutex           // guards the fields below
 	completed  map[string]bool      // files that completeAll has finished
@@ -139,16 +139,16 @@ func (e *evidence) equivocated(o commit.Equivocation) error {
 	if err != nil {
 		return err
 	}
-	return e.banProposer(h.Proposer, ledger.Contradict(ledger.TwoHeaders, ledger.Encode(o.A), ledger.Encode(o.B)))
+	return e.excludeProposer(h.Proposer, ledger.Contradict(ledger.TwoHeaders, ledger.Encode(o.A), ledger.Encode(o.B)))
 }
 
-// banProposer stores the proof that a block key equivocated, and stops accepting its owner as leader. It runs on the
-// loop.
-func (e *evidence) banProposer(key ledger.Hash, proof *ledger.Contradiction) error {
+// excludeProposer stores the proof that a block key equivocated, and stops accepting its owner as leader. It runs on
+// the loop.
+func (e *evidence) excludeProposer(key ledger.Hash, proof *ledger.Contradiction) error {
 	if err := e.keepContradiction(proof); err != nil {
 		return err
 	}
-	e.ban(key)
+	e.exclude(key)
 	return nil
 }
 
@@ -157,27 +157,27 @@ func (e *evidence) votedTwice(o commit.DoubleVote) error {
 	return e.keepContradiction(ledger.Contradict(ledger.TwoVotes, ledger.Encode(o.A), ledger.Encode(o.B)))
 }
 
-func (e *evidence) ban(key ledger.Hash) {
+func (e *evidence) exclude(key ledger.Hash) {
 	next := map[ledger.Hash]bool{key: true}
-	if old := e.banned.Load(); old != nil {
+	if old := e.excluded.Load(); old != nil {
 		maps.Copy(next, *old)
 	}
-	e.banned.Store(&next)
+	e.excluded.Store(&next)
 }
 
-func (e *evidence) isBanned(key ledger.Hash) bool {
-	b := e.banned.Load()
+func (e *evidence) isExcluded(key ledger.Hash) bool {
+	b := e.excluded.Load()
 	return b != nil && (*b)[key]
 }
 
-// isBannedMember reports whether a member's current block key has provably equivocated. Such a member may not lead
+// isExcludedMember reports whether a member's current block key has provably equivocated. Such a member may not lead
 // until it rotates the key.
-func (e *evidence) isBannedMember(member string) bool {
+func (e *evidence) isExcludedMember(member string) bool {
 	row := e.roster.members().ByName(member)
-	return row != nil && e.isBanned(ledger.Sum(row.Keys[ledger.KeyBlock]))
+	return row != nil && e.isExcluded(ledger.Sum(row.Keys[ledger.KeyBlock]))
 }
 
-// load rebuilds the set of banned block keys from the evidence files. It skips files that prove nothing.
+// load rebuilds the set of excluded block keys from the evidence files. It skips files that prove nothing.
 func (e *evidence) load() error {
 	names, err := e.files()
 	if err != nil {
@@ -196,7 +196,7 @@ func (e *evidence) load() error {
 			e.cfg.Log.Warn("ignoring an invalid evidence file", "file", name, "err", err)
 			continue
 		}
-		e.ban(key)
+		e.exclude(key)
 	}
 	return nil
 }

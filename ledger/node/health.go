@@ -206,7 +206,7 @@ func (d *driver) recovery() wire.RecoveryHealth {
 		if log, ok := r.Wants[d.roster.members().CosignerName(m.Name)]; ok {
 			out.Wants[m.Name] = log
 		}
-		if d.evidence.isBannedMember(m.Name) {
+		if d.evidence.isExcludedMember(m.Name) {
 			out.Dishonest = append(out.Dishonest, m.Name)
 		}
 	}

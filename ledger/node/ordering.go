@@ -145,7 +145,7 @@ func (o *ordering) start(ctx context.Context, log uint64, first *ledger.MemberSe
 		Dir: dir, Storage: o.cfg.Storage, Rejoin: rejoin,
 		Self: o.cfg.Member, Members: first.Names(), Quorum: int(first.Quorum),
 		Now: o.roster.engineMembers, Known: o.roster.engineKnown,
-		Banned: o.evidence.isBannedMember, Sealed: log,
+		Excluded: o.evidence.isExcludedMember, Sealed: log,
 		Requested: func() bool { return o.requests.Continue(o.cfg.Now()) },
 		Listen:    o.cfg.Network.Streams(protocol), Dial: dial,
 		Forward: o.peers.forward, Position: o.peers.position(log),

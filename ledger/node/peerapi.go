@@ -238,7 +238,7 @@ func (api *peerAPI) serveEvidence(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, err)
 		return
 	}
-	if api.evidence.isBanned(key) {
+	if api.evidence.isExcluded(key) {
 		return
 	}
 	proof, err := ledger.ParseContradiction(raw)
@@ -246,7 +246,7 @@ func (api *peerAPI) serveEvidence(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, err)
 		return
 	}
-	err = api.loop.run(r.Context(), func() error { return api.evidence.banProposer(key, proof) })
+	err = api.loop.run(r.Context(), func() error { return api.evidence.excludeProposer(key, proof) })
 	if err != nil {
 		refusePeer(w, err)
 	}

@@ -128,8 +128,8 @@ func (c *byzantineCluster) awaitLog(log uint64, names ...string) {
 }
 
 // TestLeaderEquivocates has the leader send two members a different block for the same height and view, so that no root
-// gets a quorum. The members must open the next log, keep every acknowledged result, store the evidence and ban that
-// leader.
+// gets a quorum. The members must open the next log, keep every acknowledged result, store the evidence and exclude
+// that leader.
 func TestLeaderEquivocates(t *testing.T) {
 	testtier.Slow(t)
 	c := newByzantineCluster(t)
@@ -249,7 +249,7 @@ func (c *byzantineCluster) deceiveOneMember() {
 			t.Errorf("%s: %+v, %v", name, h, err)
 		}
 	}
-	c.awaitSameBans()
+	c.awaitSameExclusions()
 	// With the dishonest member stopped, the victim is needed for every quorum.
 	c.Stop(leader)
 	c.publish(honest[2], 1)
@@ -277,7 +277,7 @@ func TestEvidenceSpreadsToAllMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for c.awaitSameBans() != "[ca-d]" { // at first, no member is banned
+	for c.awaitSameExclusions() != "[ca-d]" { // at first, no member is excluded
 		runtime.Gosched()
 	}
 	c.publish("ca-b", 1)
@@ -288,13 +288,13 @@ func TestEvidenceSpreadsToAllMembers(t *testing.T) {
 	for _, name := range c.Names() {
 		c.SetClock(name, 6*time.Minute)
 	}
-	if whom := c.awaitSameBans(); whom != "[ca-d]" {
-		t.Errorf("the members have banned %s", whom)
+	if whom := c.awaitSameExclusions(); whom != "[ca-d]" {
+		t.Errorf("the members have excluded %s", whom)
 	}
 }
 
-// awaitSameBans waits until all members have banned the same members from leading, and returns those.
-func (c *byzantineCluster) awaitSameBans() (whom string) {
+// awaitSameExclusions waits until all members have excluded the same members from leading, and returns those.
+func (c *byzantineCluster) awaitSameExclusions() (whom string) {
 	c.t.Helper()
 	pause := time.NewTicker(10 * time.Millisecond)
 	defer pause.Stop()
@@ -314,7 +314,7 @@ func (c *byzantineCluster) awaitSameBans() (whom string) {
 		select {
 		case <-pause.C:
 		case <-c.ctx.Done():
-			c.t.Fatalf("the members disagree about who is banned: %v", by)
+			c.t.Fatalf("the members disagree about who is excluded: %v", by)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package order puts the blocks of one channel into a single sequence. It defines the Orderer interface and its
-// engine, Raft, which serves any number of members. No other package imports a consensus library.
+// Package order puts the blocks of one channel into a single sequence. Its engine, [Raft], serves any number of
+// members. No other package of the product imports a consensus library.
 //
 // It also has the rules that keep one party from stopping the ledger: the fair [Queue], each member's [Backlog], and
 // the [Requests] for another leader.
@@ -24,18 +24,6 @@ var (
 	ErrStopped = errors.New("the orderer is stopped")
 )
 
-// Orderer puts the blocks of one channel into a single sequence. It is safe for concurrent use.
-type Orderer interface {
-	// Start resumes after app.Last() and returns once blocks may be delivered.
-	Start(ctx context.Context, app App) error
-	// Submit queues a transaction that the caller has already checked. A nil error does not mean that it is ordered,
-	// and a crash may lose it. Resubmit it until it appears in a block or expires. Execution removes duplicates.
-	Submit(ctx context.Context, tx Item) error
-	Status() Status
-	// Close stops the engine and waits for all App calls to return.
-	Close() error
-}
-
 // Status describes an engine and its health.
 type Status struct {
 	Engine    string `json:"engine"`
@@ -54,13 +42,11 @@ type Ref struct {
 	View   uint64
 }
 
-// Ordered is a block with its position in the engine's log. Proof holds the engine's votes, if any. It is not part of
-// the block and can differ between nodes.
+// Ordered is a block with its position in the engine's log.
 type Ordered struct {
 	Ref
 	Index uint64
 	Block []byte
-	Proof []byte
 }
 
 // Members is the member set that is active from the next height.

@@ -11,9 +11,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -50,9 +50,9 @@ type RaftConfig struct {
 	Log    *slog.Logger
 	Failed func(error) // called once if the engine stops because of an error; optional
 
-	// Banned, if set, reports whether to reject all messages from a member, to keep a provably dishonest member from
-	// leading. It is called for every message.
-	Banned func(member string) bool
+	// Excluded, if set, reports whether to exclude a member whatever the rotation decides. That keeps a provably
+	// dishonest member from leading. It is called for every message.
+	Excluded func(member string) bool
 
 	// Requested, if set, reports whether members keep asking for another leader. See [Requests.Continue].
 	Requested func() bool
@@ -74,41 +74,22 @@ type RaftConfig struct {
 
 // Raft is the ordering engine, based on hashicorp/raft. It tolerates crashes of fewer than half of
 // the members. A dishonest leader can halt it but can do nothing worse, because cosignatures, not Raft, decide what is
-// final.
+// final. Raft is safe for concurrent use.
 //
 // Server ids and addresses are member names. RaftConfig.Dial resolves them.
 type Raft struct {
-	cfg       RaftConfig
-	app       App
+	cfg      *RaftConfig
+	life     *lifecycle
+	fsm      *fsm
+	queue    Queue    // the transactions that wait for this member's blocks
+	rotation rotation // owned by runRotation
+
+	// Start sets these. Other goroutines may use them once the lifecycle has the library's instance.
 	storage   Storage
-	logs      raft.LogStore
-	history   logHistory
 	transport *transport
-	raft      *raft.Raft
-	rotation  rotation // owned by runRotation
-	notify    chan bool
-	queued    chan struct{}   // signals that the queue may have a transaction
-	excluded  chan struct{}   // signals that the excluded members have changed
-	ordered   chan struct{}   // signals that a block is committed and about to be delivered
-	settled   chan struct{}   // closed once this member has led and delivered its whole log, or has failed
-	settle    func()          // closes settled
-	ctx       context.Context // ends with Close
-	cancel    context.CancelFunc
-	leading   sync.WaitGroup
-	fetching  chan struct{} // allows one Fetch at a time
-	changing  sync.Mutex    // allows one configuration change at a time
-	replayed  int           // bytes applied since countReplay last asked for a snapshot; only it uses this
-	marks     [3]uint64     // the indexes at which it did so last, oldest first; only the state machine uses this
-
-	queue Queue // the transactions that wait for this member's blocks
-
-	mu      sync.Mutex
-	head    Ref // newest delivered block
-	err     error
-	later   bool        // the app received a block that only a newer build can execute
-	ended   raft.Future // result of the library's first Shutdown call, or nil
-	started bool
-	stopped bool
+	positions *positions
+	members   *membership
+	proposer  *proposer
 }
 
 const (
@@ -135,69 +116,48 @@ func NewRaft(cfg RaftConfig) *Raft {
 	if cfg.Quorum == 0 {
 		cfg.Quorum = len(cfg.Members)/2 + 1
 	}
-	r := &Raft{
-		cfg:      cfg,
-		rotation: rotation{beat: cfg.Heartbeat},
-		queued:   make(chan struct{}, 1),
-		excluded: make(chan struct{}, 1),
-		notify:   make(chan bool),
-		ordered:  make(chan struct{}, 1),
-		fetching: make(chan struct{}, 1),
+	if cfg.Now == nil {
+		cfg.Now = func() ([]string, int) { return cfg.Members, cfg.Quorum }
 	}
-	r.settled = make(chan struct{})
-	r.settle = sync.OnceFunc(func() { close(r.settled) })
-	r.ctx, r.cancel = context.WithCancel(context.Background())
-	return r
+	if cfg.Known == nil {
+		cfg.Known = func() [][]string { return [][]string{cfg.Members} }
+	}
+	life := newLifecycle(&cfg)
+	return &Raft{cfg: &cfg, life: life, fsm: newFSM(&cfg, life), rotation: rotation{beat: cfg.Heartbeat}}
 }
 
-var _ Orderer = (*Raft)(nil)
-
-// Start implements Orderer. It can be called only once. It returns as soon as the engine runs, without waiting for a
-// leader. The only member of a channel needs nobody else, so its Start returns once it leads and has delivered its log.
+// Start resumes after app.Last(). It can be called only once. It returns as soon as the engine runs, without waiting
+// for a leader. The only member of a channel needs nobody else, so its Start returns once it leads and has delivered
+// its log.
 func (r *Raft) Start(ctx context.Context, app App) error {
-	r.mu.Lock()
-	if r.started || r.stopped {
-		r.mu.Unlock()
-		return ErrStopped
+	if err := r.life.start(); err != nil {
+		return err
 	}
-	r.started = true
-	r.app = app
-	r.head = app.Last().Ref
-	r.mu.Unlock()
-	defer context.AfterFunc(ctx, r.cancelUnlessStarted)()
+	r.fsm.resume(app)
+	defer context.AfterFunc(ctx, r.life.cancelUnlessStarted)()
 	if err := r.start(); err != nil {
-		r.fail(err)
+		r.life.fail(err)
 		return fmt.Errorf("starting raft: %w", err)
 	}
-	r.leading.Go(r.watch)
-	r.leading.Go(r.monitorFitness)
-	r.leading.Go(r.followMembers)
-	r.leading.Go(func() { r.runRotation(r.ctx) })
-	if names, _ := r.now(); len(names) > 1 || !r.soleVoter() {
+	r.life.tasks.Go(r.proposer.watch)
+	r.life.tasks.Go(r.proposer.monitorFitness)
+	r.life.tasks.Go(r.members.followMembers)
+	r.life.tasks.Go(func() { r.runRotation(r.life.ctx) })
+	if names, _ := r.cfg.Now(); len(names) > 1 || !r.members.soleVoter() {
 		return nil
 	}
 	select {
-	case <-r.settled:
-	case <-r.ctx.Done():
+	case <-r.life.settled:
+	case <-r.life.ctx.Done():
 		return ErrStopped
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.err
+	return r.life.failure()
 }
 
-// cancelUnlessStarted interrupts a Start that is still waiting for peers.
-func (r *Raft) cancelUnlessStarted() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.raft == nil {
-		r.cancel()
-	}
-}
-
-func (r *Raft) start() error {
+// libraryConfig returns the library's settings.
+func (r *Raft) libraryConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.cfg.Self)
 	c.HeartbeatTimeout = r.cfg.Heartbeat
@@ -209,45 +169,76 @@ func (r *Raft) start() error {
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false // Only the first Shutdown waits for the library, and Close must be that one.
-	c.NotifyCh = r.notify
 	// The library sends an empty message after this much silence, and a new block waits for its response. Followers
 	// need it rarely, because announceCommit tells them of each block.
 	c.CommitTimeout = cmp.Or(r.cfg.commitTimeout, min(r.cfg.Heartbeat/2, 250*time.Millisecond))
-	c.Logger = newEngineLog(r.ctx, r.cfg.Log, time.Now)
+	c.Logger = newEngineLog(r.life.ctx, r.cfg.Log, time.Now)
+	return c
+}
+
+// connect opens the stores, and creates the parts that need them. It returns the log store for the library. The
+// argument initial is the configuration with which the log begins.
+func (r *Raft) connect(initial raft.Configuration, log hclog.Logger) (raft.LogStore, error) {
 	var err error
 	if r.cfg.Storage != nil {
 		r.storage, err = r.cfg.Storage(r.cfg.Dir)
 	} else {
-		r.storage, err = openStorage(r.cfg.Dir, c.Logger)
+		r.storage, err = openStorage(r.cfg.Dir, log)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	cache, err := raft.NewLogCache(cachedLogs, r.storage.Logs)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	logs := checkedLogs{cache, r}
-	r.logs = logs
+	logs := checkedLogs{LogStore: cache, log: r.cfg.Log, life: r.life, fsm: r.fsm}
+
+	r.fsm.snapshots = r.storage.Snapshots
+	r.positions = &positions{cfg: r.cfg, life: r.life, fsm: r.fsm, logs: logs}
+	r.transport = newTransport(r.life.ctx, *r.cfg, hasEntry(logs, r.storage.Snapshots), vet{
+		initial:        raft.EncodeConfiguration(initial),
+		known:          r.cfg.Known,
+		term:           r.life.term,
+		leader:         r.life.leader,
+		applied:        r.life.applied,
+		tail:           max(8*r.cfg.Snapshot, minTail),
+		checkFinalKept: r.positions.checkFinalKept,
+		block:          r.fsm.validate,
+	}, r.positions.vetSnapshot, log)
+	r.members = &membership{cfg: r.cfg, life: r.life, transport: r.transport}
+	r.proposer = &proposer{
+		cfg:       r.cfg,
+		life:      r.life,
+		fsm:       r.fsm,
+		members:   r.members,
+		transport: r.transport,
+		queue:     &r.queue,
+		notify:    make(chan bool),
+		queued:    make(chan struct{}, 1),
+		excluded:  make(chan struct{}, 1),
+	}
+	return logs, nil
+}
+
+// start starts the library, and begins an election if this member need not wait for one.
+func (r *Raft) start() error {
 	var servers raft.Configuration
 	for _, m := range r.cfg.Members {
 		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(m), Address: raft.ServerAddress(m)})
 	}
-	r.transport = newTransport(r.ctx, r.cfg, hasEntry(logs, r.storage.Snapshots), vet{
-		initial:        raft.EncodeConfiguration(servers),
-		known:          r.known,
-		term:           r.term,
-		leader:         r.leader,
-		applied:        r.applied,
-		tail:           max(8*r.cfg.Snapshot, minTail),
-		checkFinalKept: r.checkFinalKept,
-		block:          r.validate,
-	}, r.vetSnapshot, c.Logger)
-	// A member that has lost its log must be muted before the library can vote.
-	if err := r.mute(); err != nil {
+	c := r.libraryConfig()
+	logs, err := r.connect(servers, c.Logger)
+	if err != nil {
 		return err
 	}
-	fresh, err := r.bootstrap(c, servers)
+	c.NotifyCh = r.proposer.notify
+
+	// The transport must know that this member has lost its log before the library can vote.
+	if err := r.checkRejoin(); err != nil {
+		return err
+	}
+	fresh, err := r.bootstrap(c, logs, servers)
 	if err != nil {
 		return fmt.Errorf("writing the initial configuration: %w", err)
 	}
@@ -255,18 +246,17 @@ func (r *Raft) start() error {
 		r.rotation.open(time.Now(), r.observe(), r.cfg.Sealed)
 		r.transport.exclude(r.rotation.out, r.rotation.from)
 	}
-	engine, err := raft.NewRaft(c, fsm{r}, logs, checkedVotes{r.storage.Votes, &r.transport.mute},
+	engine, err := raft.NewRaft(c, r.fsm, logs, checkedVotes{r.storage.Votes, &r.transport.rejoining},
 		r.storage.Snapshots, r.transport)
 	if err != nil {
 		return err
 	}
-	r.mu.Lock()
-	r.raft = engine
-	r.mu.Unlock()
-	if r.soleVoter() {
-		r.leading.Go(func() { r.campaign(r.ctx) })
+	r.life.attach(engine)
+
+	if r.members.soleVoter() {
+		r.life.tasks.Go(func() { r.proposer.campaign(r.life.ctx) })
 	} else if fresh && r.cfg.Members[0] == r.cfg.Self && r.transport.mayLead(r.cfg.Self) {
-		r.leading.Go(r.startFirstElection)
+		r.life.tasks.Go(r.proposer.startFirstElection)
 	}
 	return nil
 }
@@ -274,9 +264,9 @@ func (r *Raft) start() error {
 // twoCannotElect explains why one of two members cannot recover its log from the other.
 const twoCannotElect = "this member has lost its Raft log and may not vote, so two members cannot elect a leader; stop both nodes and run quorate node continue plan"
 
-// mute keeps a member that lost its log out of elections. Its vote could elect a leader that lacks entries which this
-// member had helped to commit. The marker file is removed only after those entries are back on disk.
-func (r *Raft) mute() error {
+// checkRejoin keeps a member that lost its log out of elections. Its vote could elect a leader that lacks entries which
+// this member had helped to commit. The marker file is removed only after those entries are back on disk.
+func (r *Raft) checkRejoin() error {
 	if r.cfg.Rejoin == "" {
 		return nil
 	}
@@ -290,13 +280,15 @@ func (r *Raft) mute() error {
 			r.cfg.Log.Info("this member has recovered its log but cannot remove the recovery marker", "err", err)
 		}
 	}
-	r.transport.mute.Store(true)
+	r.transport.rejoining.Store(true)
 	return err
 }
 
-// Submit implements Orderer. The leader adds the transaction to its queue, and a follower forwards it to the leader.
+// Submit passes on a transaction that the caller has checked. The leader adds it to its queue, and a follower forwards
+// it to the leader. A nil error does not mean that it is ordered, and a crash may lose it. Resubmit it until it appears
+// in a block or expires. Execution removes duplicates.
 func (r *Raft) Submit(ctx context.Context, tx Item) error {
-	if leader := r.leader(); leader != "" && leader != r.cfg.Self {
+	if leader := r.life.leader(); leader != "" && leader != r.cfg.Self {
 		return r.cfg.Forward(ctx, leader, tx)
 	}
 	return r.Forwarded(tx)
@@ -308,41 +300,34 @@ func (r *Raft) Urge(member string, tx Item) { r.queue.Urge(member, tx) }
 // Forwarded queues a transaction that the caller has checked. It returns ErrBusy if this member is not the leader, or
 // if the queue is full and the transaction belongs to its largest sender.
 func (r *Raft) Forwarded(tx Item) error {
-	if _, err := r.running(); err != nil {
+	if _, err := r.life.running(); err != nil {
 		return err
 	}
-	if r.leader() != r.cfg.Self {
+	if r.life.leader() != r.cfg.Self {
 		return fmt.Errorf("this member is not the leader: %w", ErrBusy)
 	}
 	dropped := r.queue.Add(tx)
-	signal(r.queued)
+	signal(r.proposer.queued)
 	if slices.Contains(dropped, tx.ID) { // The members send other dropped transactions again.
 		return ErrBusy
 	}
 	return nil
 }
 
-func (r *Raft) running() (*raft.Raft, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.raft == nil || r.stopped || r.err != nil {
-		return nil, ErrStopped
-	}
-	return r.raft, nil
-}
-
-// Status implements Orderer.
+// Status describes the engine and its health.
 func (r *Raft) Status() Status {
-	names, quorum := r.now()
-	r.mu.Lock()
-	engine := r.raft
-	s := Status{Engine: "raft", Height: r.head.Height,
-		Healthy:   r.err == nil && !r.stopped,
-		Tolerates: fmt.Sprintf("crash of %d of %d members", min((len(names)-1)/2, len(names)-quorum), len(names))}
-	if r.err != nil {
-		s.Error = r.err.Error()
+	names, quorum := r.cfg.Now()
+	healthy, failure := r.life.health()
+	s := Status{
+		Engine:    "raft",
+		Height:    r.fsm.delivered().Height,
+		Healthy:   healthy,
+		Tolerates: fmt.Sprintf("crash of %d of %d members", min((len(names)-1)/2, len(names)-quorum), len(names)),
 	}
-	r.mu.Unlock()
+	if failure != nil {
+		s.Error = failure.Error()
+	}
+	engine := r.life.library()
 	if engine == nil {
 		return s
 	}
@@ -351,10 +336,10 @@ func (r *Raft) Status() Status {
 	s.View = engine.CurrentTerm()
 	switch {
 	case !s.Healthy:
-	case r.transport.mute.Load() && leader == "" && len(names) == 2:
+	case r.transport.rejoining.Load() && leader == "" && len(names) == 2:
 		s.Healthy = false
 		s.Error = twoCannotElect
-	case r.transport.mute.Load():
+	case r.transport.rejoining.Load():
 		s.Healthy = false
 		s.Error = "this member is recovering its Raft log and stays out of elections until it has caught up"
 	case leader == "":
@@ -364,59 +349,35 @@ func (r *Raft) Status() Status {
 	return s
 }
 
-func (r *Raft) fail(err error) {
-	r.mu.Lock()
-	first := r.err == nil && r.ctx.Err() == nil
-	if first {
-		r.err = err
-	}
-	engine := r.raft
-	r.mu.Unlock()
-	if !first {
-		return
-	}
-	r.cfg.Log.Error("the orderer has failed and is stopping", "err", err)
-	if engine != nil {
-		r.shutdown(engine) // do not wait, because this may run on one of the library's goroutines
-	}
-	if r.cfg.Failed != nil {
-		r.cfg.Failed(err)
-	}
-	r.settle()
-}
-
-// Close implements Orderer. A leader first transfers its leadership, so that the others need not wait for a timeout.
+// Close stops the engine and waits for all App calls to return. A leader first transfers its leadership, so that the
+// others need not wait for a timeout.
 func (r *Raft) Close() error { return r.end(true) }
 
 // Retire is like Close but does not transfer leadership. Use it when the log is sealed.
 func (r *Raft) Retire() error { return r.end(false) }
 
 func (r *Raft) end(handOn bool) error {
-	r.mu.Lock()
-	again := r.stopped
-	engine := r.raft
-	r.stopped = true
-	r.mu.Unlock()
-	if again {
+	engine, first := r.life.stop()
+	if !first {
 		return nil
 	}
 	if handOn && engine != nil {
 		handed := make(chan struct{})
 		go func() {
 			defer close(handed)
-			r.handOver(engine)
+			r.members.handOver(engine)
 		}()
 		select {
 		case <-handed:
 		case <-time.After(transferWait):
 		}
 	}
-	r.cancel()
+	r.life.cancel()
 	var errs []error
 	if engine != nil {
-		errs = append(errs, r.shutdown(engine).Error())
+		errs = append(errs, r.life.shutdown(engine).Error())
 	}
-	r.leading.Wait()
+	r.life.tasks.Wait()
 	if r.transport != nil {
 		errs = append(errs, r.transport.Close())
 	}
@@ -426,69 +387,32 @@ func (r *Raft) end(handOn bool) error {
 	return errors.Join(errs...)
 }
 
-// shutdown shuts the library down and returns the future of the first such call. Only that future waits for the
-// library's goroutines, which use the store.
-func (r *Raft) shutdown(engine *raft.Raft) raft.Future {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.ended == nil {
-		r.ended = engine.Shutdown()
-	}
-	return r.ended
-}
-
 // HandOver transfers leadership to another member, if this member leads and another is eligible.
 func (r *Raft) HandOver() {
-	if engine, err := r.running(); err == nil {
-		r.handOver(engine)
+	if engine, err := r.life.running(); err == nil {
+		r.members.handOver(engine)
 	}
 }
 
-// handOver transfers leadership to the most up-to-date voter that may lead. The library's own choice might be an
-// ignored member, which would lose the election and then reject entries because of its higher term.
-func (r *Raft) handOver(engine *raft.Raft) {
-	f := engine.GetConfiguration()
-	if engine.State() != raft.Leader || f.Error() != nil {
-		return
+// Stranded reports whether this engine can never elect a leader again. That happens to the last member if the other one
+// stops before the configuration has dropped it, because nobody can dial a removed member for its vote.
+func (r *Raft) Stranded() bool {
+	names, _ := r.cfg.Now()
+	if _, err := r.life.running(); err != nil || !slices.Equal(names, []string{r.cfg.Self}) {
+		return false
 	}
-	var to raft.Server
-	for _, s := range f.Configuration().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != r.cfg.Self && r.transport.mayLead(string(s.ID)) &&
-			(to.ID == "" || r.transport.progress.get(string(s.ID)) > r.transport.progress.get(string(to.ID))) {
-			to = s
-		}
-	}
-	if to.ID != "" {
-		_ = engine.LeadershipTransferToServer(to.ID, to.Address).Error() // if this fails, the members hold an election
-	}
+	isOther := func(name string) bool { return name != r.cfg.Self }
+	return r.life.leader() == "" && slices.ContainsFunc(r.members.voters(), isOther)
 }
 
-// term returns the current Raft term, or 0 before the engine has started.
-func (r *Raft) term() uint64 {
-	r.mu.Lock()
-	engine := r.raft
-	r.mu.Unlock()
-	if engine == nil {
-		return 0
-	}
-	return engine.CurrentTerm()
-}
-
-// applied returns the index of the last applied entry, or 0 if the engine is not running.
-func (r *Raft) applied() uint64 {
-	engine, err := r.running()
+// Position returns this member's position at a log index, for a peer. Its errors are ErrNoPosition and ErrStopped.
+func (r *Raft) Position(index uint64) (Position, error) {
+	engine, err := r.life.running()
 	if err != nil {
-		return 0
+		return Position{}, err
 	}
-	return engine.AppliedIndex()
-}
-
-// leader returns the current leader as this member knows it, or "" if there is none.
-func (r *Raft) leader() string {
-	engine, err := r.running()
-	if err != nil {
-		return ""
+	if index > engine.AppliedIndex() {
+		return Position{}, ErrNoPosition
 	}
-	_, leader := engine.LeaderWithID()
-	return string(leader)
+	return r.positions.at(index)
 }

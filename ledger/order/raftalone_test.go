@@ -27,7 +27,7 @@ func alone(fs vfs.FS, dir string) *order.Raft {
 // TestRaftAlone runs the conformance suite on the real disk. Each of the suite's file systems maps to a directory.
 func TestRaftAlone(t *testing.T) {
 	dirs := map[vfs.FS]string{}
-	ordertest.Suite(t, func(fs vfs.FS) order.Orderer {
+	ordertest.Suite(t, func(fs vfs.FS) *order.Raft {
 		if dirs[fs] == "" {
 			dirs[fs] = t.TempDir()
 		}
@@ -36,7 +36,7 @@ func TestRaftAlone(t *testing.T) {
 }
 
 func TestRaftAloneSurvivesCrashes(t *testing.T) {
-	ordertest.Crashes(t, func(fs vfs.FS) order.Orderer { return alone(fs, "orderer") })
+	ordertest.Crashes(t, func(fs vfs.FS) *order.Raft { return alone(fs, "orderer") })
 }
 
 // TestBlockWithoutEffect checks that the only member replaces a block that had no effect, in a new view. After a

@@ -61,7 +61,7 @@ func TestExcludedMemberStillVotes(t *testing.T) {
 	tr := transportOf(t, nil)
 	defer tr.Close()
 	tr.exclude([]string{"b"}, time.Time{})
-	for answered, want := range map[uint64]error{5: nil, 6: errIgnored} {
+	for answered, want := range map[uint64]error{5: nil, 6: errExcluded} {
 		if err := tr.checkResponse("b", nil, 5, &answered); err != want {
 			t.Errorf("request in term 5, response in term %d: %v", answered, err)
 		}

@@ -3,6 +3,7 @@ package order
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/hashicorp/raft"
 
@@ -13,7 +14,9 @@ import (
 // vet. A member acknowledges only what it stores, so a block commits only if a majority accepts it.
 type checkedLogs struct {
 	raft.LogStore
-	r *Raft
+	log  *slog.Logger
+	life *lifecycle
+	fsm  *fsm
 }
 
 // StoreLog implements raft.LogStore.
@@ -42,51 +45,34 @@ func (c checkedLogs) configured(l *raft.Log) {
 		return
 	}
 	if servers, err := configuration(l.Data); err == nil {
-		c.r.history.configure(l.Index, servers)
+		c.fsm.history.configure(l.Index, servers)
 	}
 }
 
 // StoreLogs implements raft.LogStore.
 func (c checkedLogs) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
-		if l.Type != raft.LogCommand || !c.r.leads() {
+		if l.Type != raft.LogCommand || !c.life.leads() {
 			continue
 		}
-		if err := c.r.validate(l.Term, l.Data); err != nil {
-			c.r.cfg.Log.Warn("a block is refused", "index", l.Index, "term", l.Term, "err", err)
+		if err := c.fsm.validate(l.Term, l.Data); err != nil {
+			c.log.Warn("a block is refused", "index", l.Index, "term", l.Term, "err", err)
 			return fmt.Errorf("entry %d: %w", l.Index, err)
 		}
 	}
 	if err := c.LogStore.StoreLogs(logs); err != nil {
 		// The library would retry forever, and a member with a full disk would appear healthy.
 		err = fmt.Errorf("storing entries of the orderer's log: %w", err)
-		c.r.fail(err)
+		c.life.fail(err)
 		return err
 	}
 	for i, l := range logs {
 		if i == 0 {
-			c.r.history.replaced(l.Index)
+			c.fsm.history.replaced(l.Index)
 		}
 		c.configured(l)
 	}
 	return nil
-}
-
-// validate asks the app to check the block in an entry's data.
-func (r *Raft) validate(term uint64, data []byte) error {
-	block, err := entryBlock(data)
-	if err != nil {
-		return err
-	}
-	return r.app.Validate(r.ctx, term, block)
-}
-
-// leads reports whether this member is the leader. In StoreLogs, that means that the entries are its own.
-func (r *Raft) leads() bool {
-	r.mu.Lock()
-	engine := r.raft
-	r.mu.Unlock()
-	return engine != nil && engine.State() == raft.Leader
 }
 
 func entryBlock(data []byte) ([]byte, error) {

@@ -22,7 +22,7 @@ func TestRaftStoreFails(t *testing.T) {
 		Self: "ca-a", Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler),
 		Failed: func(err error) { reported = err },
 	})
-	err := checkedLogs{fullDisk{}, r}.StoreLog(&raft.Log{Type: raft.LogNoop})
+	err := checkedLogs{fullDisk{}, r.cfg.Log, r.life, r.fsm}.StoreLog(&raft.Log{Type: raft.LogNoop})
 	if s := r.Status(); !errors.Is(err, errFull) || !errors.Is(reported, errFull) || s.Healthy || s.Error == "" {
 		t.Errorf("StoreLogs: %v; reported: %v; status %+v", err, reported, s)
 	}

@@ -18,22 +18,6 @@ import (
 // than the configuration follows.
 const memberSteps = 4
 
-// now returns the current members and the number of cosignatures that make a block final.
-func (r *Raft) now() (names []string, quorum int) {
-	if r.cfg.Now != nil {
-		return r.cfg.Now()
-	}
-	return r.cfg.Members, r.cfg.Quorum
-}
-
-// known returns the members of each set that this member has executed, oldest first.
-func (r *Raft) known() [][]string {
-	if r.cfg.Known != nil {
-		return r.cfg.Known()
-	}
-	return [][]string{r.cfg.Members}
-}
-
 // configuration decodes a configuration from a peer. It recovers from the library's panic on invalid input.
 func configuration(data []byte) (c raft.Configuration, err error) {
 	defer func() {
@@ -113,19 +97,27 @@ func (x *progress) get(peer string) uint64 {
 	return x.of[peer]
 }
 
+// membership keeps the Raft configuration in line with the member sets, and knows who can vote and lead.
+type membership struct {
+	cfg       *RaftConfig
+	life      *lifecycle
+	transport *transport
+	changing  sync.Mutex // allows one configuration change at a time
+}
+
 // followMembers updates the Raft configuration to the current member set while this member leads.
-func (r *Raft) followMembers() {
-	every := time.NewTicker(r.cfg.Heartbeat)
+func (m *membership) followMembers() {
+	every := time.NewTicker(m.cfg.Heartbeat)
 	defer every.Stop()
 	for {
 		select {
 		case <-every.C:
-		case <-r.ctx.Done():
+		case <-m.life.ctx.Done():
 			return
 		}
-		if engine, err := r.running(); err == nil && engine.State() == raft.Leader {
-			if err := r.step(engine); err != nil && r.ctx.Err() == nil {
-				r.cfg.Log.Warn("cannot update the Raft configuration to the member set yet", "err", err)
+		if engine, err := m.life.running(); err == nil && engine.State() == raft.Leader {
+			if err := m.step(engine); err != nil && m.life.ctx.Err() == nil {
+				m.cfg.Log.Warn("cannot update the Raft configuration to the member set yet", "err", err)
 			}
 		}
 	}
@@ -135,23 +127,23 @@ func (r *Raft) followMembers() {
 // library would send that member the next block, which it may not see. The configuration changes once the removing
 // block is final, and no later block could be cosigned before then anyway. A leader that was itself removed does not
 // wait, because its app assembles no more blocks.
-func (r *Raft) awaitRemovals(ctx context.Context) error {
-	again := time.NewTicker(r.cfg.Heartbeat / 10)
+func (m *membership) awaitRemovals(ctx context.Context) error {
+	again := time.NewTicker(m.cfg.Heartbeat / 10)
 	defer again.Stop()
 	for {
-		known := r.known()
+		known := m.cfg.Known()
 		newest := known[len(known)-1]
-		f := r.raft.GetConfiguration()
+		f := m.life.library().GetConfiguration()
 		if err := f.Error(); err != nil {
 			return err
 		}
 		left := slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool {
 			return !slices.Contains(newest, string(s.ID))
 		})
-		if !left || !slices.Contains(newest, r.cfg.Self) {
+		if !left || !slices.Contains(newest, m.cfg.Self) {
 			return nil
 		}
-		_ = r.step(r.raft) // followMembers logs any error
+		_ = m.step(m.life.library()) // followMembers logs any error
 		select {
 		case <-again.C:
 		case <-ctx.Done():
@@ -161,8 +153,8 @@ func (r *Raft) awaitRemovals(ctx context.Context) error {
 }
 
 // voters returns the names of the voters in the newest configuration.
-func (r *Raft) voters() (names []string) {
-	for _, s := range r.raft.GetConfiguration().Configuration().Servers {
+func (m *membership) voters() (names []string) {
+	for _, s := range m.life.library().GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			names = append(names, string(s.ID))
 		}
@@ -170,30 +162,44 @@ func (r *Raft) voters() (names []string) {
 	return names
 }
 
-// removesItself reports whether this member is leaving, and must lead until it has removed itself. Nobody can dial a
-// removed member for its vote, so one other voter could not win an election.
-func (r *Raft) removesItself() bool {
-	known := r.known()
-	return !slices.Contains(known[len(known)-1], r.cfg.Self) && len(r.voters()) <= 2
+// soleVoter reports whether this member wins an election with its own vote.
+func (m *membership) soleVoter() bool {
+	return slices.Equal(m.voters(), []string{m.cfg.Self}) && !m.transport.rejoining.Load()
 }
 
-// Stranded reports whether this engine can never elect a leader again. That happens to the last member if the other one
-// stops before the configuration has dropped it, because nobody can dial a removed member for its vote.
-func (r *Raft) Stranded() bool {
-	names, _ := r.now()
-	if _, err := r.running(); err != nil || !slices.Equal(names, []string{r.cfg.Self}) {
-		return false
+// handOver transfers leadership to the most up-to-date voter that may lead. The library's own choice might be an
+// excluded member, which would lose the election and then reject entries because of its higher term.
+func (m *membership) handOver(engine *raft.Raft) {
+	f := engine.GetConfiguration()
+	if engine.State() != raft.Leader || f.Error() != nil {
+		return
 	}
-	return r.leader() == "" && slices.ContainsFunc(r.voters(), func(name string) bool { return name != r.cfg.Self })
+	var to raft.Server
+	for _, s := range f.Configuration().Servers {
+		if s.Suffrage == raft.Voter && string(s.ID) != m.cfg.Self && m.transport.mayLead(string(s.ID)) &&
+			(to.ID == "" || m.transport.progress.get(string(s.ID)) > m.transport.progress.get(string(to.ID))) {
+			to = s
+		}
+	}
+	if to.ID != "" {
+		_ = engine.LeadershipTransferToServer(to.ID, to.Address).Error() // if this fails, the members hold an election
+	}
+}
+
+// removesItself reports whether this member is leaving, and must lead until it has removed itself. Nobody can dial a
+// removed member for its vote, so one other voter could not win an election.
+func (m *membership) removesItself() bool {
+	known := m.cfg.Known()
+	return !slices.Contains(known[len(known)-1], m.cfg.Self) && len(m.voters()) <= 2
 }
 
 // step makes the next configuration change, if one is needed.
-func (r *Raft) step(engine *raft.Raft) error {
-	r.changing.Lock()
-	defer r.changing.Unlock()
-	names, _ := r.now()
-	if !slices.Contains(names, r.cfg.Self) && !r.removesItself() {
-		r.handOver(engine) // the next leader removes this member
+func (m *membership) step(engine *raft.Raft) error {
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	names, _ := m.cfg.Now()
+	if !slices.Contains(names, m.cfg.Self) && !m.removesItself() {
+		m.handOver(engine) // the next leader removes this member
 		return nil
 	}
 	f := engine.GetConfiguration()
@@ -201,17 +207,17 @@ func (r *Raft) step(engine *raft.Raft) error {
 		return err
 	}
 	change := next(f.Configuration().Servers, names, func(name string) bool {
-		return hasCaughtUp(r.transport.progress.get(name), engine.AppliedIndex())
+		return hasCaughtUp(m.transport.progress.get(name), engine.AppliedIndex())
 	})
 	if change == nil {
 		return nil
 	}
 	// Entries after this barrier are sent with a commit index that covers all earlier entries. A follower can then
 	// execute the membership change before it checks the configuration.
-	if err := r.await(r.ctx, engine.Barrier(r.cfg.Stuck)); err != nil {
+	if err := m.life.await(m.life.ctx, engine.Barrier(m.cfg.Stuck)); err != nil {
 		return err
 	}
-	return r.await(r.ctx, change(engine, r.cfg.Stuck))
+	return m.life.await(m.life.ctx, change(engine, m.cfg.Stuck))
 }
 
 // hasCaughtUp reports whether a member that has acknowledged the Raft index stored may vote. A member that has never

@@ -143,18 +143,19 @@ func compare(a, b uint64) int {
 	return 0
 }
 
-// Position returns this member's position at a log index, for a peer. Its errors are ErrNoPosition and ErrStopped.
-func (r *Raft) Position(index uint64) (Position, error) {
-	engine, err := r.running()
-	if err != nil {
-		return Position{}, err
-	}
-	if index > engine.AppliedIndex() {
-		return Position{}, ErrNoPosition
-	}
-	term, ok := r.termAt(index)
-	head, known := r.headAt(index)
-	c, configured := r.history.configuration(index)
+// positions tells peers what this member's log has at an index, and has them confirm what a leader claims about one.
+type positions struct {
+	cfg  *RaftConfig
+	life *lifecycle
+	fsm  *fsm
+	logs raft.LogStore
+}
+
+// at returns the position at an index that this member has applied, or ErrNoPosition.
+func (ps *positions) at(index uint64) (Position, error) {
+	term, ok := ps.termAt(index)
+	head, known := ps.headAt(index)
+	c, configured := ps.fsm.history.configuration(index)
 	if !ok || !known || !configured {
 		return Position{}, ErrNoPosition
 	}
@@ -163,22 +164,22 @@ func (r *Raft) Position(index uint64) (Position, error) {
 
 // termAt returns the term of the entry at index. Terms never decrease, so the term of a compacted entry is known if the
 // records before and after it have the same term.
-func (r *Raft) termAt(index uint64) (term uint64, ok bool) {
+func (ps *positions) termAt(index uint64) (term uint64, ok bool) {
 	var l raft.Log
-	if r.logs.GetLog(index, &l) == nil {
+	if ps.logs.GetLog(index, &l) == nil {
 		return l.Term, true
 	}
-	before, after := r.history.around(index)
+	before, after := ps.fsm.history.around(index)
 	return after.term, before.index > 0 && before.term == after.term
 }
 
 // headAt returns the newest block at or before index, or a later one if that is no longer known.
-func (r *Raft) headAt(index uint64) (Ref, bool) {
-	before, after := r.history.around(index)
+func (ps *positions) headAt(index uint64) (Ref, bool) {
+	before, after := ps.fsm.history.around(index)
 	for i := index; before.index > 0 && i > before.index; i-- {
 		var l raft.Log
 		// The entry is gone, or is a block that is not yet applied.
-		if r.logs.GetLog(i, &l) != nil || l.Type == raft.LogCommand {
+		if ps.logs.GetLog(i, &l) != nil || l.Type == raft.LogCommand {
 			before = appliedAt{}
 		}
 	}
@@ -190,8 +191,8 @@ func (r *Raft) headAt(index uint64) (Ref, bool) {
 
 // confirmed asks the other members for their position at index. It succeeds once so many agree that, counting the
 // sender, at least one of them is honest.
-func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agrees func(Position) error) error {
-	names, quorum := r.now()
+func (ps *positions) confirmed(ctx context.Context, sender string, index uint64, agrees func(Position) error) error {
+	names, quorum := ps.cfg.Now()
 	need := len(names) - quorum // f members and the sender make f+1
 	if !slices.Contains(names, sender) {
 		need++
@@ -204,12 +205,12 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return name == sender || name == r.cfg.Self
+		return name == sender || name == ps.cfg.Self
 	})
 	answers := make(chan answer, len(others))
 	for _, name := range others {
 		go func() {
-			at, err := r.cfg.Position(ctx, name, index)
+			at, err := ps.cfg.Position(ctx, name, index)
 			answers <- answer{name, at, err}
 		}()
 	}
@@ -237,7 +238,7 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 
 // checkSnapshotPosition checks that enough members confirm the snapshot's last index, term and configuration. It also
 // checks that the snapshot omits no block up to that index, because the library would never deliver such a block.
-func (r *Raft) checkSnapshotPosition(
+func (ps *positions) checkSnapshotPosition(
 	ctx context.Context, sender string, in *raft.InstallSnapshotRequest, blocks []Ordered,
 ) error {
 	c, err := configuration(in.Configuration)
@@ -245,36 +246,36 @@ func (r *Raft) checkSnapshotPosition(
 		return err
 	}
 	hash := ledger.Sum(raft.EncodeConfiguration(c))
-	return r.confirmed(ctx, sender, in.LastLogIndex, func(p Position) error {
+	return ps.confirmed(ctx, sender, in.LastLogIndex, func(p Position) error {
 		switch {
 		case p.Term != in.LastLogTerm:
 			return fmt.Errorf("its entry has term %d, not %d", p.Term, in.LastLogTerm)
 		case p.Configured != in.ConfigurationIndex || p.Configuration != hash:
 			return errors.New("it has a different configuration at that index")
 		}
-		return checkChain(blocks, r.app.Last().Height, p.Head)
+		return checkChain(blocks, ps.fsm.app.Last().Height, p.Head)
 	})
 }
 
 // checkFinalKept rejects entries that would overwrite a final part of this member's log, unless enough members confirm
 // them. The library would truncate the log and then apply nothing until the log reached its old length. Errors wrap
 // errPosition.
-func (r *Raft) checkFinalKept(sender string, entries []*raft.Log) error {
+func (ps *positions) checkFinalKept(sender string, entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	final := r.history.final(r.app.Last().Height)
+	final := ps.fsm.history.final(ps.fsm.app.Last().Height)
 	for _, e := range entries {
 		if e.Index > final {
 			return nil
 		}
-		term, ok := r.termAt(e.Index)
+		term, ok := ps.termAt(e.Index)
 		if !ok || term == e.Term {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(r.ctx, r.cfg.Stuck/2)
+		ctx, cancel := context.WithTimeout(ps.life.ctx, ps.cfg.Stuck/2)
 		defer cancel()
-		return r.confirmed(ctx, sender, e.Index, func(p Position) error {
+		return ps.confirmed(ctx, sender, e.Index, func(p Position) error {
 			if p.Term != e.Term {
 				return fmt.Errorf("its entry has term %d, not %d", p.Term, e.Term)
 			}

@@ -230,7 +230,7 @@ func TestRaftExcluded(t *testing.T) {
 			RPCHeader: header, Term: term, LastLogIndex: 1000, LastLogTerm: 999, LeadershipTransfer: true,
 		}, new(raft.RequestVoteResponse)),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "temporarily ignoring") {
+		if err == nil || !strings.Contains(err.Error(), "excluding") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

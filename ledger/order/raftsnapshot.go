@@ -58,16 +58,24 @@ func parseSnapshot(raw []byte) (*snapshot, []Ordered, error) {
 // the last snapshot, and the library counts only their number.
 const snapshotBytes = 32 * ledger.MaxBlock
 
+// compaction limits the Raft log by bytes, which the library cannot do. Only the state machine's goroutine uses it.
+type compaction struct {
+	life     *lifecycle
+	interval uint64    // RaftConfig.Snapshot
+	replayed int       // bytes applied since countReplay last asked for a snapshot
+	marks    [3]uint64 // the indexes at which it did so last, oldest first
+}
+
 // countReplay counts an applied entry, and requests a snapshot if one is due. After a failure, the library logs the
 // cause, and the next attempt follows after as many bytes again.
-func (r *Raft) countReplay(l *raft.Log) {
-	r.replayed += len(l.Data)
-	if r.replayed < snapshotBytes {
+func (c *compaction) countReplay(l *raft.Log) {
+	c.replayed += len(l.Data)
+	if c.replayed < snapshotBytes {
 		return
 	}
-	if engine, err := r.running(); err == nil {
-		r.replayed = 0
-		r.marks = [3]uint64{r.marks[1], r.marks[2], l.Index}
+	if engine, err := c.life.running(); err == nil {
+		c.replayed = 0
+		c.marks = [3]uint64{c.marks[1], c.marks[2], l.Index}
 		go engine.Snapshot() // The library needs the calling goroutine to take it.
 	}
 }
@@ -75,34 +83,34 @@ func (r *Raft) countReplay(l *raft.Log) {
 // limitTrailing sets how many entries stay in the log after the next snapshot. Those are the last two intervals between
 // snapshots, so that this member can confirm the position of a leader's snapshot. An interval ends after a number of
 // entries or of bytes, and the library knows only the first limit. With full blocks, it would keep 512 MiB.
-func (r *Raft) limitTrailing() error {
-	engine, err := r.running()
+func (c *compaction) limitTrailing() error {
+	engine, err := c.life.running()
 	if err != nil {
 		return err
 	}
-	c := engine.ReloadableConfig()
-	c.TrailingLogs = min(2*r.cfg.Snapshot, engine.LastIndex()-r.marks[0])
-	return engine.ReloadConfig(c)
+	config := engine.ReloadableConfig()
+	config.TrailingLogs = min(2*c.interval, engine.LastIndex()-c.marks[0])
+	return engine.ReloadConfig(config)
 }
 
 // Snapshot implements raft.FSM.
-func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
-	f.r.mu.Lock()
-	later := f.r.later
-	f.r.mu.Unlock()
+func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	f.mu.Lock()
+	later := f.later
+	f.mu.Unlock()
 	if later {
 		return nil, ErrLater // without a snapshot, the blocks stay in the log
 	}
-	blocks, err := f.r.app.Pending(f.r.ctx)
+	blocks, err := f.app.Pending(f.life.ctx)
 	if err != nil {
 		return nil, err
 	}
 	// Read Last after Pending, so that a block that becomes final in between is covered twice instead of being missed.
-	s := snapshot{Version: 1, Height: f.r.app.Last().Height, Blocks: []snapshotBlock{}}
+	s := snapshot{Version: 1, Height: f.app.Last().Height, Blocks: []snapshotBlock{}}
 	for _, o := range blocks {
 		s.Blocks = append(s.Blocks, snapshotBlock{Index: o.Index, Block: o.Block})
 	}
-	return encoded(ledger.Encode(s)), f.r.limitTrailing()
+	return encoded(ledger.Encode(s)), f.compaction.limitTrailing()
 }
 
 type encoded []byte
@@ -119,7 +127,7 @@ func (e encoded) Persist(sink raft.SnapshotSink) error {
 func (encoded) Release() {}
 
 // Restore implements raft.FSM. It runs at startup, and when the leader has compacted entries that this member lacks.
-func (f fsm) Restore(rc io.ReadCloser) error {
+func (f *fsm) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	raw, err := io.ReadAll(io.LimitReader(rc, maxSnapshot+1))
 	if err != nil {
@@ -129,18 +137,18 @@ func (f fsm) Restore(rc io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	last := f.r.app.Last()
+	last := f.app.Last()
 	if last.Height < s.Height {
-		if last, err = f.r.fetch(f.r.ctx, s.Height); err != nil {
+		if last, err = f.fetch(f.life.ctx, s.Height); err != nil {
 			return fmt.Errorf("catching up to height %d: %w", s.Height, err)
 		}
 	}
-	f.r.mu.Lock()
-	if f.r.head.Height <= last.Height {
-		f.r.head = last.Ref
+	f.mu.Lock()
+	if f.head.Height <= last.Height {
+		f.head = last.Ref
 	}
-	f.r.mu.Unlock()
-	here, err := f.r.app.Pending(f.r.ctx)
+	f.mu.Unlock()
+	here, err := f.app.Pending(f.life.ctx)
 	if err != nil {
 		return err
 	}
@@ -148,15 +156,15 @@ func (f fsm) Restore(rc io.ReadCloser) error {
 		if slices.ContainsFunc(here, func(x Ordered) bool { return x.Hash == o.Hash }) {
 			continue
 		}
-		if err := f.r.deliver(o); err != nil {
+		if err := f.deliver(o); err != nil {
 			return err
 		}
 	}
 	// The library always restores the newest stored snapshot.
-	kept, err := f.r.storage.Snapshots.List()
+	kept, err := f.snapshots.List()
 	if err != nil || len(kept) == 0 {
 		return errors.Join(errors.New("the restored snapshot is not in the snapshot store"), err)
 	}
-	f.r.history.restored(kept[0], f.r.newest())
+	f.history.restored(kept[0], f.newest())
 	return nil
 }

@@ -60,12 +60,12 @@ func openBolt(dir string) (*raftboltdb.BoltStore, error) {
 // bootstrap writes the initial configuration into an empty log, and reports whether it did. All initial members write
 // the same one. Members that join later get it from the leader. So does a member that began the log alone and has lost
 // it, because that configuration would make it a majority again.
-func (r *Raft) bootstrap(c *raft.Config, servers raft.Configuration) (bool, error) {
-	if !slices.Contains(r.cfg.Members, r.cfg.Self) || len(r.cfg.Members) == 1 && r.transport.mute.Load() {
+func (r *Raft) bootstrap(c *raft.Config, logs raft.LogStore, servers raft.Configuration) (bool, error) {
+	if !slices.Contains(r.cfg.Members, r.cfg.Self) || len(r.cfg.Members) == 1 && r.transport.rejoining.Load() {
 		return false, nil
 	}
 	votes := r.storage.Votes
-	known, err := raft.HasExistingState(r.logs, votes, r.storage.Snapshots)
+	known, err := raft.HasExistingState(logs, votes, r.storage.Snapshots)
 	if err != nil {
 		return false, err
 	}
@@ -73,7 +73,7 @@ func (r *Raft) bootstrap(c *raft.Config, servers raft.Configuration) (bool, erro
 		// The library writes the term before the entry. After a crash between the two, the term would stop it.
 		votes = raft.NewInmemStore()
 	}
-	err = raft.BootstrapCluster(c, r.logs, votes, r.storage.Snapshots, r.transport, servers)
+	err = raft.BootstrapCluster(c, logs, votes, r.storage.Snapshots, r.transport, servers)
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return false, nil
 	}
@@ -87,12 +87,12 @@ func (r *Raft) bootstrap(c *raft.Config, servers raft.Configuration) (bool, erro
 // which it is the only voter. It then wins an election without sending a message that the transport could hold back.
 type checkedVotes struct {
 	raft.StableStore
-	mute *atomic.Bool
+	rejoining *atomic.Bool
 }
 
 // Set implements raft.StableStore. The library calls it only for a vote, which counts once it is stored.
 func (c checkedVotes) Set(key, value []byte) error {
-	if c.mute.Load() {
+	if c.rejoining.Load() {
 		return errRejoins
 	}
 	return c.StableStore.Set(key, value)

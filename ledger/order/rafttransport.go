@@ -37,11 +37,11 @@ type transport struct {
 	hasEntry    func(index, term uint64) bool
 	log         *slog.Logger
 	refused     logThrottle  // throttles the log of rejected messages, by peer
-	mute        atomic.Bool  // this member is recovering its log and stays out of elections
+	rejoining   atomic.Bool  // this member is recovering its log and stays out of elections
 	caughtUp    func()       // called when the recovering member has caught up
 	excluded    []string     // the members that the rotation excludes
-	ignoreFrom  time.Time    // when this member begins to ignore them
-	quiet       atomic.Int64 // until when this member sends no requests, in nanoseconds since begin
+	excludeFrom time.Time    // when this member begins to refuse their messages
+	silentUntil atomic.Int64 // until when this member sends no requests, in nanoseconds since begin
 	begin       time.Time
 	leadership  atomic.Pointer[context.Context] // ends with this member's leadership; nil if it has never led
 	close       sync.Once
@@ -195,8 +195,8 @@ func (t *transport) admit(peer string, rpc raft.RPC) bool {
 		t.refuse(peer, rpc, invalidMessage("a message that names a different sender"))
 		return false
 	}
-	if t.ignores(peer) { // check this before the costly validation of its blocks
-		t.refuse(peer, rpc, errIgnored)
+	if t.excludes(peer) { // check this before the costly validation of its blocks
+		t.refuse(peer, rpc, errExcluded)
 		return false
 	}
 	if err := t.whileOpen(func() error { return t.vet.message(peer, rpc.Command) }); err != nil {
@@ -210,7 +210,7 @@ func (t *transport) admit(peer string, rpc raft.RPC) bool {
 	case *raft.InstallSnapshotRequest:
 		return t.install(peer, c, rpc)
 	default:
-		if t.mute.Load() {
+		if t.rejoining.Load() {
 			rpc.Respond(nil, errRejoins)
 			return false
 		}
@@ -234,7 +234,7 @@ func (t *transport) whileOpen(ask func() error) error {
 }
 
 func (t *transport) refuse(peer string, rpc raft.RPC, err error) {
-	if !errors.Is(err, errIgnored) {
+	if !errors.Is(err, errExcluded) && !errors.Is(err, errNoLeader) {
 		if unlogged, allowed := t.refused.allow(peer); allowed {
 			t.log.Warn("a message is refused", "peer", peer, "err", err, "unlogged", unlogged)
 		}
@@ -281,8 +281,8 @@ var errRejoins = errors.New("this member is still recovering its Raft log")
 // follow lets a recovering member vote again once it has an entry that the leader committed in its own term. Its log
 // then contains everything that it may have helped to commit before the loss.
 func (t *transport) follow(a *raft.AppendEntriesRequest) {
-	if t.mute.Load() && a.LeaderCommitIndex > 0 && t.hasEntry(a.LeaderCommitIndex, a.Term) {
-		t.mute.Store(false)
+	if t.rejoining.Load() && a.LeaderCommitIndex > 0 && t.hasEntry(a.LeaderCommitIndex, a.Term) {
+		t.rejoining.Store(false)
 		t.caughtUp()
 	}
 }
@@ -301,31 +301,35 @@ func hasEntry(logs raft.LogStore, snapshots raft.SnapshotStore) func(index, term
 	}
 }
 
-// errIgnored is the response to a peer that this member currently ignores.
-var errIgnored = errors.New("this member is temporarily ignoring the sender")
+// errExcluded is the response to a peer that this member currently excludes.
+var errExcluded = errors.New("this member is excluding the sender")
+
+// errNoLeader is the response to a transfer of leadership while this member knows no leader.
+var errNoLeader = errors.New("this member knows no leader")
 
 // exclude rejects all messages of the given members from a time on. It replaces the list of the previous call.
 func (t *transport) exclude(members []string, from time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.excluded = members
-	t.ignoreFrom = from
+	t.excludeFrom = from
 }
 
-// mayLead reports whether a member is neither excluded nor banned.
+// mayLead reports whether a member is neither excluded nor about to be.
 func (t *transport) mayLead(member string) bool {
 	t.mu.Lock()
 	excluded := slices.Contains(t.excluded, member)
 	t.mu.Unlock()
-	return !excluded && !t.ignores(member)
+	return !excluded && !t.excludes(member)
 }
 
-// ignores reports whether a peer is banned, or is excluded and has had its time to hand over.
-func (t *transport) ignores(peer string) bool {
+// excludes reports whether a peer is excluded now. Either the rotation has chosen it and it has had its time to hand
+// over, or RaftConfig.Excluded names it.
+func (t *transport) excludes(peer string) bool {
 	t.mu.Lock()
-	ignored := slices.Contains(t.excluded, peer) && !time.Now().Before(t.ignoreFrom)
+	inTurn := slices.Contains(t.excluded, peer) && !time.Now().Before(t.excludeFrom)
 	t.mu.Unlock()
-	return ignored || t.cfg.Banned != nil && t.cfg.Banned(peer)
+	return inTurn || t.cfg.Excluded != nil && t.cfg.Excluded(peer)
 }
 
 // pass queues a request for the library. It returns false, so that the caller does not also pass the original.
@@ -339,10 +343,10 @@ func (t *transport) pass(rpc raft.RPC) bool {
 
 // silence stops this member's outgoing requests for the duration d, so it can neither lead nor be a candidate. The
 // others elect a new leader, who overwrites any entries that only this member has.
-func (t *transport) silence(d time.Duration) { t.quiet.Store(int64(time.Since(t.begin) + d)) }
+func (t *transport) silence(d time.Duration) { t.silentUntil.Store(int64(time.Since(t.begin) + d)) }
 
 func (t *transport) to(id raft.ServerID) (*peerTransport, error) {
-	if time.Since(t.begin) < time.Duration(t.quiet.Load()) {
+	if time.Since(t.begin) < time.Duration(t.silentUntil.Load()) {
 		return nil, errSilent
 	}
 	p := t.peer(string(id))
@@ -424,7 +428,7 @@ func (t *transport) awaitPeer(p *peerTransport, name string, term uint64) bool {
 func (t *transport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
-	if t.mute.Load() {
+	if t.rejoining.Load() {
 		return errRejoins
 	}
 	p, err := t.to(id)
@@ -438,7 +442,7 @@ func (t *transport) RequestVote(
 func (t *transport) RequestPreVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	if t.mute.Load() {
+	if t.rejoining.Load() {
 		return errRejoins
 	}
 	p, err := t.to(id)
@@ -474,8 +478,8 @@ func (t *transport) TimeoutNow(
 	return p.TimeoutNow(id, target, args, resp)
 }
 
-// checkResponse rejects a response with an implausibly high term. It also rejects a higher term from an ignored peer,
-// which would end this member's term. An ignored peer's response in the same term is accepted, because its vote may be
+// checkResponse rejects a response with an implausibly high term. It also rejects a higher term from an excluded peer,
+// which would end this member's term. An excluded peer's response in the same term is accepted, because its vote may be
 // needed for a majority.
 func (t *transport) checkResponse(id raft.ServerID, err error, asked uint64, term *uint64) error {
 	answered := *term
@@ -486,8 +490,8 @@ func (t *transport) checkResponse(id raft.ServerID, err error, asked uint64, ter
 	if err := t.vet.checkTerm(answered); err != nil {
 		return err
 	}
-	if answered > asked && t.ignores(string(id)) {
-		return errIgnored
+	if answered > asked && t.excludes(string(id)) {
+		return errExcluded
 	}
 	*term = answered
 	return nil

@@ -67,7 +67,7 @@ func (v vet) message(peer string, cmd any) error {
 		switch leader := v.leader(); leader {
 		case peer:
 		case "": // this member may already have dropped a leader that is shutting down
-			return errIgnored
+			return errNoLeader
 		default:
 			return invalidMessage("%s transfers leadership, but the leader is %s", peer, leader)
 		}
@@ -169,17 +169,17 @@ var errSnapshotApplied = errors.New("the snapshot is already applied")
 // vetSnapshot checks a peer's snapshot before it is installed. Its blocks must be valid, its final height must really
 // be final, its configuration must match a member set, and other members must confirm its position. It returns
 // errSnapshotApplied if the snapshot is not needed.
-func (r *Raft) vetSnapshot(peer string, in *raft.InstallSnapshotRequest, raw []byte) error {
+func (ps *positions) vetSnapshot(peer string, in *raft.InstallSnapshotRequest, raw []byte) error {
 	s, blocks, err := parseSnapshot(raw)
 	if err != nil {
 		return err
 	}
-	engine, err := r.running()
+	engine, err := ps.life.running()
 	if err != nil {
 		return err
 	}
 	if in.LastLogIndex <= engine.AppliedIndex() {
-		if term, ok := r.termAt(in.LastLogIndex); ok && term == in.LastLogTerm {
+		if term, ok := ps.termAt(in.LastLogIndex); ok && term == in.LastLogTerm {
 			return errSnapshotApplied
 		}
 		return invalidMessage("a snapshot of index %d and term %d, which is not the entry that was applied here",
@@ -189,35 +189,24 @@ func (r *Raft) vetSnapshot(peer string, in *raft.InstallSnapshotRequest, raw []b
 		if b.Index > in.LastLogIndex {
 			return invalidMessage("a snapshot of index %d with a block at a later index", in.LastLogIndex)
 		}
-		if err := r.app.Validate(r.ctx, b.View, b.Block); err != nil {
+		if err := ps.fsm.app.Validate(ps.life.ctx, b.View, b.Block); err != nil {
 			return fmt.Errorf("%w: height %d: %w", errSnapshot, b.Height, err)
 		}
 	}
 	// Catch up here instead of in Restore, which blocks the library, because the sender may lie about the final height.
 	// After a timeout, the fetched entries are kept and the sender retries.
-	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.Stuck/2)
+	ctx, cancel := context.WithTimeout(ps.life.ctx, ps.cfg.Stuck/2)
 	defer cancel()
-	if r.app.Last().Height < s.Height {
-		if _, err := r.fetch(ctx, s.Height); err != nil {
+	if ps.fsm.app.Last().Height < s.Height {
+		if _, err := ps.fsm.fetch(ctx, s.Height); err != nil {
 			return fmt.Errorf("%w: catching up to height %d: %w", errSnapshot, s.Height, err)
 		}
 	}
 	// This member now knows the member sets up to the snapshot.
-	if err := checkConfiguration(in.Configuration, r.known()); err != nil {
+	if err := checkConfiguration(in.Configuration, ps.cfg.Known()); err != nil {
 		return err
 	}
-	return r.checkSnapshotPosition(ctx, peer, in, blocks)
-}
-
-// fetch calls App.Fetch, one call at a time.
-func (r *Raft) fetch(ctx context.Context, height uint64) (Ordered, error) {
-	select {
-	case r.fetching <- struct{}{}:
-	case <-ctx.Done():
-		return Ordered{}, ctx.Err()
-	}
-	defer func() { <-r.fetching }()
-	return r.app.Fetch(ctx, height)
+	return ps.checkSnapshotPosition(ctx, peer, in, blocks)
 }
 
 // bounded is a connection that limits the size of each incoming message. A write to the connection marks the end of a

@@ -20,7 +20,7 @@ import (
 // These times are in heartbeats.
 const (
 	turnFor       = 20   // enough for an election, and for sending the backlogs to the new leader
-	handOverFor   = 2    // an excluded leader has this long to hand over before the others ignore it
+	handOverFor   = 2    // an excluded leader has this long to hand over before the others refuse its messages
 	leaderlessFor = 5    // without a leader or a new term for this long, a member excludes nobody
 	excludedFor   = 3600 // the last exclusion stays for this long
 )
@@ -96,7 +96,7 @@ type rotation struct {
 	beat time.Duration
 
 	out         []string  // the excluded members
-	from, until time.Time // when the others begin and stop to ignore them
+	from, until time.Time // when their exclusion begins and ends
 	turn        uint64    // the last turn that chose them
 	next        time.Time // no new turn begins before this time
 	term        uint64
@@ -166,9 +166,9 @@ func choices(n, k int) uint64 {
 
 // observe returns this member's current observation.
 func (r *Raft) observe() observation {
-	names, quorum := r.now()
-	return observation{members: slices.Sorted(slices.Values(names)), faults: len(names) - quorum, term: r.term(),
-		leader: r.leader(), requested: r.cfg.Requested != nil && r.cfg.Requested()}
+	names, quorum := r.cfg.Now()
+	return observation{members: slices.Sorted(slices.Values(names)), faults: len(names) - quorum, term: r.life.term(),
+		leader: r.life.leader(), requested: r.cfg.Requested != nil && r.cfg.Requested()}
 }
 
 // runRotation updates the excluded members once per heartbeat, until ctx ends.
@@ -185,7 +185,7 @@ func (r *Raft) runRotation(ctx context.Context) {
 		r.rotation.step(time.Now(), r.observe())
 		if out := r.rotation.out; !slices.Equal(out, before) {
 			r.transport.exclude(out, r.rotation.from)
-			signal(r.excluded)
+			signal(r.proposer.excluded)
 			r.cfg.Log.Info("the members that may not lead have changed", "excluded", out)
 		}
 	}

@@ -21,14 +21,14 @@ import (
 )
 
 // New returns an engine that keeps its files in the directory "orderer" of fs.
-type New func(fs vfs.FS) order.Orderer
+type New func(fs vfs.FS) *order.Raft
 
-// Suite runs the single-node tests that every engine must pass.
+// Suite runs the single-node tests of the engine.
 func Suite(t *testing.T, newOrderer New) {
 	c := ledgertest.Bootstrap(5, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	begin := func(t *testing.T, fs vfs.FS, app *App) order.Orderer {
+	begin := func(t *testing.T, fs vfs.FS, app *App) *order.Raft {
 		t.Helper()
 		e := newOrderer(fs)
 		if err := e.Start(ctx, app); err != nil {
@@ -36,7 +36,7 @@ func Suite(t *testing.T, newOrderer New) {
 		}
 		return e
 	}
-	end := func(t *testing.T, e order.Orderer, app *App) {
+	end := func(t *testing.T, e *order.Raft, app *App) {
 		t.Helper()
 		if err := e.Close(); err != nil {
 			t.Error(err)
@@ -48,7 +48,7 @@ func Suite(t *testing.T, newOrderer New) {
 			t.Error(err)
 		}
 	}
-	submit := func(t *testing.T, e order.Orderer, nonces ...uint64) (ids []ledger.Hash) {
+	submit := func(t *testing.T, e *order.Raft, nonces ...uint64) (ids []ledger.Hash) {
 		t.Helper()
 		for _, n := range nonces {
 			raw, id := Tx(c, n)

@@ -1,4 +1,4 @@
-package order
+package main
 
 import (
 	"errors"
@@ -11,33 +11,34 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
 )
 
-// Baseline is a plain hashicorp/raft cluster for benchmarks. Its voters run in one process and connect over loopback
-// without TLS. They use the same log store as Raft and a state machine that does nothing. Its commit latency is the
-// lower bound that the ledger's latency is compared with.
-type Baseline struct {
+// raftBaseline is a plain hashicorp/raft cluster. Its voters run in one process and connect over loopback
+// without TLS. They use the same log store as order.Raft and a state machine that does nothing. Its commit latency is
+// the lower bound that the ledger's latency is compared with.
+type raftBaseline struct {
 	voters []*raft.Raft
 	stores []*raftboltdb.BoltStore
 	leader *raft.Raft
 }
 
-// NewBaseline starts n voters with their data under dir, and waits until one is the leader. If via is not nil, it
+// newRaftBaseline starts n voters with their data under dir, and waits until one is the leader. If via is not nil, it
 // returns the address of a proxy through which the others reach the voter at an address.
-func NewBaseline(dir string, n int, via func(address string) (string, error)) (*Baseline, error) {
-	b := &Baseline{}
+func newRaftBaseline(dir string, n int, via func(address string) (string, error)) (*raftBaseline, error) {
+	b := &raftBaseline{}
 	if err := b.start(dir, n, via); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting a bare raft: %w", err), b.Close())
 	}
 	return b, nil
 }
 
-func (b *Baseline) start(dir string, n int, via func(string) (string, error)) error {
+func (b *raftBaseline) start(dir string, n int, via func(string) (string, error)) error {
 	quiet := hclog.NewNullLogger()
 	var servers []raft.Server
 	var transports []*raft.NetworkTransport
 	for i := range n {
-		t, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 3, messageTimeout, quiet)
+		t, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 3, 10*time.Second, quiet)
 		if err != nil {
 			return err
 		}
@@ -59,7 +60,10 @@ func (b *Baseline) start(dir string, n int, via func(string) (string, error)) er
 		if err := os.MkdirAll(own, 0o700); err != nil {
 			return err
 		}
-		store, err := openBolt(own)
+		store, err := raftboltdb.New(raftboltdb.Options{
+			Path:        filepath.Join(own, "raft.db"),
+			BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}, // as in order.Raft
+		})
 		if err != nil {
 			return err
 		}
@@ -87,10 +91,10 @@ func (b *Baseline) start(dir string, n int, via func(string) (string, error)) er
 }
 
 // Commit appends an entry and waits until a majority of the voters has stored it.
-func (b *Baseline) Commit(data []byte) error { return b.leader.Apply(data, 0).Error() }
+func (b *raftBaseline) Commit(data []byte) error { return b.leader.Apply(data, 0).Error() }
 
 // Close stops the voters.
-func (b *Baseline) Close() error {
+func (b *raftBaseline) Close() error {
 	var errs []error
 	for _, v := range b.voters {
 		errs = append(errs, v.Shutdown().Error())

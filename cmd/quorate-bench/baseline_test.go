@@ -1,15 +1,14 @@
-package order_test
+package main
 
 import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/ledger/order"
 )
 
 func TestBaseline(t *testing.T) {
 	testtier.Soak(t)
-	b, err := order.NewBaseline(t.TempDir(), 4, nil)
+	b, err := newRaftBaseline(t.TempDir(), 4, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
