@@ -29,47 +29,51 @@ func actorOf(ctx context.Context, c *Client) string {
 
 func certificateTarget(serial *big.Int) string { return "certificate:" + serial.Text(16) }
 
-// target names an entry's certificate for the audit trail, or returns "" if it has none.
-func (e *entry) target() string {
-	cert := e.cert
-	if cert == nil {
-		var err error
-		if cert, err = x509.ParseCertificate(e.der); err != nil {
-			return ""
-		}
+// target names the certificate for the audit trail, or returns "" if it is unreadable.
+func (r *certRow) target() string {
+	cert, err := x509.ParseCertificate(r.der)
+	if err != nil {
+		return ""
 	}
 	return certificateTarget(cert.SerialNumber)
 }
 
-// recordIssuance records the outcome of a request that t moves to its next state.
-func (j journal) recordIssuance(t *store.Tx, e *entry) {
+// A requestSummary is what the audit trail says about a request.
+type requestSummary struct {
+	actor    string
+	template string
+	names    Names
+	serial   string // in hex; empty if no certificate was signed
+}
+
+// recordIssuance records the decision with which t ends a request.
+func (j journal) recordIssuance(t *store.Tx, d decision, r requestSummary) {
 	event := audittrail.Event{
-		Actor:  e.actor,
+		Actor:  r.actor,
 		Action: "certificate.issue",
-		Detail: "request=" + e.id + " template=" + e.template,
-		Change: e.change,
+		Detail: "request=" + d.id + " template=" + r.template,
+		Change: d.change,
 	}
-	switch e.next {
-	case statePublished:
-		event.Detail += fmt.Sprintf(" log_index=%d", e.logIndex)
-	case stateRefused:
-		event.Result = reason.Of(e.refusal).Slug
-	default:
-		return
+	if d.state == stateRefused {
+		event.Result = reason.Of(d.refusal).Slug
+	} else {
+		event.Detail += fmt.Sprintf(" log_index=%d", d.logIndex)
 	}
-	if len(e.names.DNS) > 0 {
-		event.Detail += " dns=" + strings.Join(e.names.DNS, ",")
+	if len(r.names.DNS) > 0 {
+		event.Detail += " dns=" + strings.Join(r.names.DNS, ",")
 	}
-	event.Target = e.target()
+	if r.serial != "" {
+		event.Target = "certificate:" + r.serial
+	}
 	j.trail.Record(t, event)
 }
 
 // recordRevocation records the ledger's answer to a revocation that the actor of t's context requested.
-func (j journal) recordRevocation(t *store.Tx, e *entry, code reason.Code) {
+func (j journal) recordRevocation(t *store.Tx, serial *big.Int, crlReason uint64, code reason.Code) {
 	event := audittrail.Event{
 		Action: "certificate.revoke",
-		Target: e.target(),
-		Detail: fmt.Sprintf("crl_reason=%d", e.revokeFor),
+		Target: certificateTarget(serial),
+		Detail: fmt.Sprintf("crl_reason=%d", crlReason),
 	}
 	if code != reason.Accepted {
 		event.Result = reason.Of(code).Slug

@@ -25,9 +25,9 @@ func (s *Service) Authenticate(
 	ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate,
 ) (*Client, error) {
 	if s.cfg.CAs().named(cert.RawIssuer) {
-		e, err := s.journal.bySerial(ctx, cert.SerialNumber)
-		if err == nil && bytes.Equal(e.der, cert.Raw) {
-			return s.authenticateOwn(ctx, cert, e)
+		row, own, err := s.journal.bySerial(ctx, cert.SerialNumber)
+		if err == nil && bytes.Equal(row.der, cert.Raw) {
+			return s.authenticateOwn(ctx, cert, row, own)
 		}
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return nil, err
@@ -80,24 +80,25 @@ func (s *Service) AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*C
 
 // authenticateOwn authenticates the holder of a certificate from this CA. It also checks the device, because a bulk
 // revocation reaches the certificate only a moment later.
-func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e *entry) (*Client, error) {
+func (s *Service) authenticateOwn(
+	ctx context.Context, cert *x509.Certificate, row certRow, own *origin,
+) (*Client, error) {
 	if err := checkValidity(cert, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	e.cert = cert
-	status, err := s.local.status(ctx, e)
+	status, err := s.local.status(ctx, cert, row)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkStatus("the certificate", status); err != nil {
 		return nil, err
 	}
-	if e.revokeFor != 0 || e.revoked { // The ledger may have lost the revocation; see repairJournal.
+	if row.revokeFor != 0 || row.revoked { // The ledger may have lost the revocation; see repairJournal.
 		return nil, reason.New(reason.ClientRevoked, "the certificate is being revoked")
 	}
 	c := &Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo)}
-	if e.isDevice() {
-		d, err := s.device(ctx, e.device)
+	if row.isDevice() {
+		d, err := s.device(ctx, row.device)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +107,7 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 		}
 	}
 	c.Certificate = cert
-	c.own = e
+	c.own = own
 	return c, nil
 }
 

@@ -127,12 +127,12 @@ func (s *Service) sweepAgain(ctx context.Context) error {
 	})
 }
 
-// checkKeys returns the refusal of a new request that involves a compromised key, or nil.
+// checkKeys returns the refusal of a new request that involves a compromised key, or nil. key is the one to certify.
 //
 // It also keeps a device and any other party from sharing a key. A proof of possession can be copied from another
 // party's request, and the copier could then report that party's key as compromised. For the same reason, a request
 // cannot take the id of a purged one that another party's renewals go back to.
-func (e *entry) checkKeys(t *store.Tx) error {
+func (a *applicant) checkKeys(t *store.Tx, id string, key ledger.Hash) error {
 	var compromised, shared, parentEnded, adopted int
 	_, err := t.Row(`SELECT (SELECT COUNT(*) FROM enroll_compromised_keys
 		WHERE key_id IN ($1, $2) AND (key_id <> $5 OR device = $3)),
@@ -142,7 +142,7 @@ func (e *entry) checkKeys(t *store.Tx) error {
 		(SELECT COUNT(*) FROM enroll_requests WHERE parent = $6 AND parent <> '' AND party <> $7) +
 		(SELECT COUNT(*) FROM enroll_requests WHERE family = $6 AND family <> '' AND party <> $7)`,
 		[]any{
-			hashText(e.key), hashText(e.requester), hashText(e.device), e.parent, hashText(e.identity), e.id, e.party,
+			hashText(key), hashText(a.key), hashText(a.deviceID()), a.parent, hashText(a.identity()), id, a.party,
 		},
 		&compromised, &shared, &parentEnded, &adopted)
 	switch {
@@ -152,7 +152,7 @@ func (e *entry) checkKeys(t *store.Tx) error {
 		return replayed()
 	case compromised > 0:
 		return compromisedKey()
-	case shared > 0 && e.key != e.identity:
+	case shared > 0 && key != a.identity():
 		return reason.New(reason.KeyNotAccepted,
 			"the key has a certificate for another device or system; generate a new key")
 	case parentEnded > 0:

@@ -70,7 +70,7 @@ type Client struct {
 	// Account is the id of a system's ACME account. Only Revoke reads it.
 	Account string
 
-	own *entry // the request that produced Certificate
+	own *origin // of Certificate
 }
 
 // Names are the names of a certificate for one of the operator's own systems.

@@ -126,34 +126,34 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 	if mark == 0 {
 		return 0, nil
 	}
-	entries, err := s.journal.list(ctx, `recheck > 0 AND recheck <= $1 AND state = 'published'`, int64(mark))
+	rows, err := s.journal.certificates(ctx, `recheck > 0 AND recheck <= $1 AND state = 'published'`, int64(mark))
 	if err != nil {
 		return 0, err
 	}
-	if len(entries) == 0 {
+	if len(rows) == 0 {
 		return 0, nil
 	}
-	statuses, devices, err := s.currentState(ctx, entries, mark)
+	statuses, devices, err := s.currentState(ctx, rows, mark)
 	if err != nil {
 		return 0, err
 	}
-	if err := followSuspensions(ctx, s, entries, statuses, devices); err != nil {
+	if err := followSuspensions(ctx, s, rows, statuses, devices); err != nil {
 		return 0, err
 	}
-	return len(entries), s.journal.write(ctx, func(t *store.Tx) {
-		for _, e := range entries {
+	return len(rows), s.journal.write(ctx, func(t *store.Tx) {
+		for _, row := range rows {
 			switch {
-			case statuses[e.logIndex].Status == ledger.Revoked:
-				s.journal.markRevoked(t, e.logIndex, e.target())
+			case statuses[row.logIndex].Status == ledger.Revoked:
+				s.journal.markRevoked(t, row.logIndex, row.target())
 				// This also ends the check of a certificate that was marked before.
-				setRevoked(t, `id = $1`, e.id)
-			case e.isDevice() && devices[e.device].Status == ledger.Revoked && !s.independent(devices[e.device]):
+				setRevoked(t, `id = $1`, row.id)
+			case row.isDevice() && devices[row.device].Status == ledger.Revoked && !s.independent(devices[row.device]):
 				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`,
-					e.id, reasonPrivilegeWithdrawn)
+					row.id, reasonPrivilegeWithdrawn)
 			default: // A mark from a later bulk revocation stays.
 				t.Change(`UPDATE enroll_requests SET recheck = 0, vendor_status = $3 WHERE id = $1 AND recheck > 0
 					AND recheck <= $2`,
-					e.id, int64(mark), int64(vendorStatus(devices[e.device])))
+					row.id, int64(mark), int64(vendorStatus(devices[row.device])))
 			}
 		}
 	})
@@ -161,16 +161,16 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 
 // currentState returns the statuses of certificates and their devices, in a state that includes the log entry at. A
 // node that is behind would hide a bulk revocation, so the devices are compared with status proofs that are new enough.
-func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64) (
+func (s *Service) currentState(ctx context.Context, rows []certRow, at uint64) (
 	map[uint64]*client.VerifiedStatus, map[ledger.Hash]*client.Device, error) {
 	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()
 	var ids []ledger.Hash
 	var indexes []uint64
-	for _, e := range entries {
-		indexes = append(indexes, e.logIndex)
-		if e.isDevice() && !slices.Contains(ids, e.device) {
-			ids = append(ids, e.device)
+	for _, row := range rows {
+		indexes = append(indexes, row.logIndex)
+		if row.isDevice() && !slices.Contains(ids, row.device) {
+			ids = append(ids, row.device)
 		}
 	}
 	var found []*client.Device
@@ -197,9 +197,9 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, e := range entries {
-		d := devices[e.device]
-		if d == nil || statuses[e.logIndex].Status == ledger.Revoked {
+	for _, row := range rows {
+		d := devices[row.device]
+		if d == nil || statuses[row.logIndex].Status == ledger.Revoked {
 			continue
 		}
 		// The certificate would have ended with its activation, so a node cannot hide an independent one.

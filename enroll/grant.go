@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"maps"
 	"net/netip"
@@ -84,10 +85,10 @@ func useCredential(t *store.Tx, id string, now time.Time) error {
 
 // lockCredentials locks the credentials of new requests, and returns the refusal of each that is revoked. All instances
 // lock in the same order, so they cannot deadlock.
-func lockCredentials(t *store.Tx, entries []*entry) map[string]error {
+func lockCredentials(t *store.Tx, ids []string) map[string]error {
 	refusals := map[string]error{}
-	for _, e := range entries {
-		refusals[e.credential] = nil
+	for _, id := range ids {
+		refusals[id] = nil
 	}
 	delete(refusals, "")
 	for _, id := range slices.Sorted(maps.Keys(refusals)) {
@@ -96,24 +97,22 @@ func lockCredentials(t *store.Tx, entries []*entry) map[string]error {
 	return refusals
 }
 
-// charge counts the use of a credential by a request that t has inserted, or deletes the request and returns its
-// refusal. revoked is the result of lockCredentials.
-func (e *entry) charge(t *store.Tx, revoked map[string]error, now time.Time) error {
-	refusal := revoked[e.credential]
-	if refusal == nil && e.credentialUses > 0 {
-		refusal = useCredential(t, e.credential, now)
+// charge counts a new request's use of its credential, or returns its refusal. revoked is the result of
+// lockCredentials.
+func (p *permit) charge(t *store.Tx, revoked map[string]error, now time.Time) error {
+	if refusal := revoked[p.credential]; refusal != nil {
+		return refusal
 	}
-	if refusal != nil {
-		t.Change(`DELETE FROM enroll_requests WHERE id = $1`, e.id)
+	if p.uses == 0 {
+		return nil
 	}
-	return refusal
+	return useCredential(t, p.credential, now)
 }
 
 // refund gives back the use of a credential by a request that t refuses.
-func (e *entry) refund(t *store.Tx) {
-	if e.credentialUses > 0 {
-		t.Change(`UPDATE enroll_credentials SET used = used - 1 WHERE id = $1`, e.credential)
-	}
+func refund(t *store.Tx, id string) {
+	t.Change(`UPDATE enroll_credentials SET used = used - 1
+		WHERE id = (SELECT credential FROM enroll_requests WHERE id = $1 AND credential_uses > 0)`, id)
 }
 
 // A Grant is the certificate that a credential gives to a client which asks for some names.
@@ -328,41 +327,44 @@ func (c *Credential) implied(asked Names, commonName string) Names {
 }
 
 // authorizeCredential authorises a request by the holder of a credential, or by an ACME account that it has created.
-func (s *Service) authorizeCredential(ctx context.Context, o *order, req Request) error {
+func (s *Service) authorizeCredential(ctx context.Context, req Request) (permit, error) {
 	credential, err := s.credentials.unrevoked(ctx, req.Client.Credential)
 	if err != nil {
-		return err
+		return permit{}, err
 	}
-	o.openLimit = credential.Open && !req.AccountImported
+	if req.Account == "" && len(req.Names.DNS) == 0 {
+		req.Names = credential.implied(req.Names, req.CommonName)
+	}
+	p, err := s.authorizeGrant(ctx, credential, req.Names, req.Proven, Holder{Account: req.Account})
+	if err != nil {
+		return permit{}, err
+	}
+	p.open = credential.Open && !req.AccountImported
 	if req.Account == "" {
-		o.credentialUses = 1
-		if len(req.Names.DNS) == 0 {
-			req.Names = credential.implied(req.Names, req.CommonName)
-		}
+		p.uses = 1
 	}
-	return s.authorizeGrant(ctx, o, credential, req.Names, req.Proven, Holder{Account: req.Account})
+	return p, nil
 }
 
-// authorizeRenewal authorises a request by a system that has authenticated with its certificate.
-func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) error {
-	old := c.own
+// authorizeRenewal authorises a request by a system that has authenticated with its certificate, whose origin is old.
+func (s *Service) authorizeRenewal(ctx context.Context, cert *x509.Certificate, old *origin) (permit, error) {
 	if old == nil {
-		return errors.New("enroll: the client was not authenticated by this service")
+		return permit{}, errors.New("enroll: the client was not authenticated by this service")
 	}
 	if account, ok := strings.CutPrefix(old.party, accountPrefix); ok {
-		return s.authorizeSelfRenewal(ctx, o, c, account)
+		return s.authorizeSelfRenewal(ctx, cert, old, account)
 	}
 	if old.goesBackToImport() {
-		return s.authorizeImportedRenewal(ctx, o, c)
+		return s.authorizeImportedRenewal(ctx, cert, old)
 	}
 	if old.credential == "" {
-		return cannotRenewItself()
+		return permit{}, cannotRenewItself()
 	}
 	credential, err := s.credentials.unrevoked(ctx, old.credential)
 	if err != nil {
-		return err
+		return permit{}, err
 	}
-	return s.authorizeGrant(ctx, o, credential, old.names, nil, Holder{})
+	return s.authorizeGrant(ctx, credential, old.names, nil, Holder{})
 }
 
 func cannotRenewItself() error {
@@ -371,54 +373,56 @@ func cannotRenewItself() error {
 
 // authorizeSelfRenewal is authorizeRenewal for a certificate that goes back to an ACME account. The certificate's key
 // must not keep its names after the account is deactivated.
-func (s *Service) authorizeSelfRenewal(ctx context.Context, o *order, c *Client, account string) error {
+func (s *Service) authorizeSelfRenewal(
+	ctx context.Context, cert *x509.Certificate, old *origin, account string,
+) (permit, error) {
 	ended, err := store.Found(s.journal.reads.QueryRowContext(ctx,
 		`SELECT 1 FROM acme_accounts WHERE id = $1 AND status <> 'valid'`, account), new(int))
 	switch {
 	case err != nil:
-		return unavailable(err)
+		return permit{}, unavailable(err)
 	case ended:
-		return reason.New(reason.TemplateNotAllowed, "the ACME account that ordered this certificate is deactivated")
-	case c.own.goesBackToImport():
-		return s.authorizeImportedRenewal(ctx, o, c)
-	case c.own.credential == "":
-		return cannotRenewItself()
+		return permit{}, reason.New(reason.TemplateNotAllowed,
+			"the ACME account that ordered this certificate is deactivated")
+	case old.goesBackToImport():
+		return s.authorizeImportedRenewal(ctx, cert, old)
+	case old.credential == "":
+		return permit{}, cannotRenewItself()
 	}
-	credential, err := s.credentials.unrevoked(ctx, c.own.credential)
+	credential, err := s.credentials.unrevoked(ctx, old.credential)
 	if err != nil {
-		return err
+		return permit{}, err
 	}
 	if !credential.SelfRenewal {
-		return cannotRenewItself()
+		return permit{}, cannotRenewItself()
 	}
-	names := c.own.names
-	if err := s.authorizeGrant(ctx, o, credential, names, names.all(), Holder{Account: account}); err != nil {
-		return err
+	p, err := s.authorizeGrant(ctx, credential, old.names, old.names.all(), Holder{Account: account})
+	if err != nil {
+		return permit{}, err
 	}
-	o.request.Within = c.Certificate
-	return nil
+	p.signing.Within = cert
+	return p, nil
 }
 
+// authorizeGrant returns the permit for names that a credential grants. proven lists those that need no challenge.
 func (s *Service) authorizeGrant(
-	ctx context.Context, o *order, credential *Credential, asked Names, proven []string, h Holder,
-) error {
+	ctx context.Context, credential *Credential, asked Names, proven []string, h Holder,
+) (permit, error) {
 	g, err := s.credentials.grant(ctx, credential, asked, h)
 	if err != nil {
-		return err
+		return permit{}, err
 	}
 	for _, name := range g.Unproven {
 		if !slices.Contains(proven, name) {
-			return reason.New(reason.NameNotAllowed, "credential %s grants %.255q only after an ACME challenge",
-				credential.ID, name)
+			return permit{}, reason.New(reason.NameNotAllowed,
+				"credential %s grants %.255q only after an ACME challenge", credential.ID, name)
 		}
 	}
-	o.credential = credential.ID
-	o.template = g.Template
-	o.names = g.Names
-	if o.request, err = s.systemRequest(ctx, o.template, o.names); err != nil {
-		return err
+	signing, err := s.systemRequest(ctx, g.Template, g.Names)
+	if err != nil {
+		return permit{}, err
 	}
-	o.request.ChallengeOnly = credential.Open
-	o.request.ServerOnly = credential.Open && g.Template == ""
-	return nil
+	signing.ChallengeOnly = credential.Open
+	signing.ServerOnly = credential.Open && g.Template == ""
+	return permit{signing: signing, names: g.Names, credential: credential.ID}, nil
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// This file lets the issuing path authenticate, renew and revoke the certificates from before the move to Quorate. An
-// entry stands for such a certificate, although the journal has no row for it. That entry never has a device.
+// This file lets the issuing path authenticate, renew and revoke the certificates from before the move to Quorate. The
+// journal has no row for such a certificate, and it never belongs to a device.
 
 // Imported returns the certificates from before the move to Quorate.
 func (s *Service) Imported() *imported.Store { return s.imported }
@@ -36,26 +36,13 @@ func (c *CAs) chainOf(issuerKey string) (id ledger.Hash, chain []*x509.Certifica
 	return id, chain
 }
 
-// importedEntry returns the entry that stands for an imported certificate.
-func (s *Service) importedEntry(r *imported.Record) *entry {
-	cert := r.Certificate
-	e := &entry{
-		id:         r.ID(),
-		state:      statePublished,
-		imported:   r,
-		cert:       cert,
-		der:        cert.Raw,
-		key:        ledger.Sum(cert.RawSubjectPublicKeyInfo),
-		credential: r.Credential,
-		account:    r.Account,
-		party:      "credential:" + r.Credential,
-		revoked:    r.Revocation != nil,
-	}
+// importedOrigin returns the origin of an imported certificate.
+func importedOrigin(r *imported.Record) *origin {
+	party := "credential:" + r.Credential
 	if r.Account != "" {
-		e.party = accountPrefix + r.Account
+		party = accountPrefix + r.Account
 	}
-	e.issuer, _ = s.cfg.CAs().chainOf(r.Issuer)
-	return e
+	return &origin{id: r.ID(), party: party, credential: r.Credential, account: r.Account, imported: r}
 }
 
 type issuerKey struct{}
@@ -71,11 +58,25 @@ func WithIssuerName(ctx context.Context, name []byte) context.Context {
 	return WithIssuer(ctx, func(ca *x509.Certificate) bool { return bytes.Equal(ca.RawSubject, name) })
 }
 
-// bySerial returns the entry of a published or an imported certificate.
-func (s *Service) bySerial(ctx context.Context, serial *big.Int) (*entry, error) {
-	if e, err := s.journal.bySerial(ctx, serial); err != ErrNotFound {
-		return e, err
+// importedResult is the part of Certificate for imported certificates.
+func (s *Service) importedResult(ctx context.Context, serial *big.Int) (result, error) {
+	r, err := s.findImported(ctx, serial)
+	if err != nil {
+		return result{}, err
 	}
+	issuer, _ := s.cfg.CAs().chainOf(r.Issuer)
+	return result{
+		state:     statePublished,
+		account:   r.Account,
+		cert:      r.Certificate,
+		issuer:    issuer,
+		offLedger: true,
+		revoked:   r.Revocation != nil,
+	}, nil
+}
+
+// findImported returns the imported certificate that has a serial number, or ErrNotFound. See WithIssuer.
+func (s *Service) findImported(ctx context.Context, serial *big.Int) (*imported.Record, error) {
 	found, err := s.imported.Find(ctx, serial)
 	if err != nil {
 		return nil, unavailable(err)
@@ -90,7 +91,7 @@ func (s *Service) bySerial(ctx context.Context, serial *big.Int) (*entry, error)
 	case 0:
 		return nil, ErrNotFound
 	case 1:
-		return s.importedEntry(found[0]), nil
+		return found[0], nil
 	}
 	return nil, reason.New(reason.CertificateNotIssued,
 		"%d issuers have a certificate %x, and the request does not say which it means", len(found), serial)
@@ -109,8 +110,7 @@ func (s *Service) authenticateImported(cert *x509.Certificate, r *imported.Recor
 	if err := checkStatus("the certificate", status); err != nil {
 		return nil, err
 	}
-	e := s.importedEntry(r)
-	return &Client{KeyID: e.key, Certificate: cert, own: e}, nil
+	return &Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo), Certificate: cert, own: importedOrigin(r)}, nil
 }
 
 // statusOf returns the status of a certificate whose imported revocation may be nil.
@@ -124,44 +124,42 @@ func statusOf(r *imported.Revocation) ledger.Status {
 	return ledger.Revoked
 }
 
-// goesBackToImport reports whether an entry is an imported certificate or one of its renewals.
-func (e *entry) goesBackToImport() bool { return e.imported != nil || imported.IsID(e.family) }
+// goesBackToImport reports whether a certificate is an imported one, or one of the renewals of such a certificate.
+func (o *origin) goesBackToImport() bool { return o.imported != nil || imported.IsID(o.family) }
 
 // authorizeImportedRenewal authorises the renewal of an imported certificate, or of one of its renewals. The admin who
 // attached the certificate to a credential has endorsed its names, so they need no challenge. A credential with its own
 // ACME directory must also allow self-renewal, as for the certificates that its accounts order.
-func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Client) error {
-	old := c.own
-	names := c.own.names
+func (s *Service) authorizeImportedRenewal(ctx context.Context, cert *x509.Certificate, old *origin) (permit, error) {
+	names := old.names
 	if old.imported != nil {
 		if err := checkAttached(old.imported); err != nil {
-			return err
+			return permit{}, err
 		}
-		names = NamesToRenew(c.Certificate)
+		names = NamesToRenew(cert)
 	}
 	credential, err := s.credentials.unrevoked(ctx, old.credential)
 	if err != nil {
-		return err
+		return permit{}, err
 	}
 	if credential.Directory != "" && !credential.SelfRenewal {
-		return cannotRenewItself()
+		return permit{}, cannotRenewItself()
 	}
-	if err := s.authorizeGrant(ctx, o, credential, names, names.all(), Holder{Imported: true}); err != nil {
-		return err
+	p, err := s.authorizeGrant(ctx, credential, names, names.all(), Holder{Imported: true})
+	if err != nil {
+		return permit{}, err
 	}
-	o.request.Within = c.Certificate
-	o.renews = old.imported
-	return nil
+	p.signing.Within = cert
+	return p, nil
 }
 
 // checkImportedRenewal implements imported.Config.CheckRenewal. It makes the checks of a renewal that need no new key.
 func (s *Service) checkImportedRenewal(ctx context.Context, r *imported.Record) error {
-	o := &order{entry: new(entry)}
-	err := s.authorizeImportedRenewal(ctx, o, &Client{Certificate: r.Certificate, own: s.importedEntry(r)})
+	p, err := s.authorizeImportedRenewal(ctx, r.Certificate, importedOrigin(r))
 	if err != nil {
 		return err
 	}
-	_, _, err = s.checkRequest(ctx, o.request)
+	_, _, err = s.checkRequest(ctx, p.signing)
 	return err
 }
 
@@ -193,14 +191,14 @@ func NamesToRenew(cert *x509.Certificate) Names {
 
 // checkImports refuses a new request that renews a revoked imported certificate, or that would give a device the key of
 // an imported certificate; see checkKeys.
-func (e *entry) checkImports(t *store.Tx) error {
-	if e.renews != nil && e.renews.Revoked(t) {
+func (a *applicant) checkImports(t *store.Tx, key ledger.Hash) error {
+	if a.imported != nil && a.imported.Revoked(t) {
 		return checkStatus("the certificate", ledger.Revoked)
 	}
-	if !e.isDevice() || e.key == e.identity {
+	if !a.isDevice() || key == a.identity() {
 		return nil
 	}
-	shared, err := t.Row(`SELECT 1 FROM imported_certificates WHERE key_id = $1`, []any{hashText(e.key)}, new(int))
+	shared, err := t.Row(`SELECT 1 FROM imported_certificates WHERE key_id = $1`, []any{hashText(key)}, new(int))
 	if err != nil {
 		return unavailable(err)
 	}
@@ -222,20 +220,34 @@ func checkSerialUnused(ctx context.Context, imports *imported.Store, issuer, cer
 	return nil
 }
 
-// revokeImported revokes an imported certificate for its revokeFor reason. That is final once the database has it.
-func (s *Service) revokeImported(ctx context.Context, e *entry) error {
+// revokeImported is the part of Revoke for imported certificates. Their revocation is final once the database has it.
+func (s *Service) revokeImported(ctx context.Context, c *Client, serial *big.Int, crlReason int) error {
+	r, err := s.findImported(ctx, serial)
+	if err != nil {
+		return err
+	}
+	if err := s.checkMayRevoke(ctx, c, r.Certificate, ledger.Hash{}, importedOrigin(r), crlReason); err != nil {
+		return err
+	}
+	if err := checkCRLReason(crlReason); err != nil {
+		return err
+	}
+	if r.Revocation != nil && c != nil { // An admin may escalate the reason, also after a suspension.
+		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
+	}
+
 	code := reason.AlreadyRevoked
-	err := s.journal.write(ctx, func(t *store.Tx) {
-		if e.imported.Revoke(t, int(e.revokeFor), s.cfg.Now()) {
+	err = s.journal.write(revocationContext(ctx, c), func(t *store.Tx) {
+		if r.Revoke(t, crlReason, s.cfg.Now()) {
 			code = reason.Accepted
 		}
-		s.journal.recordRevocation(t, e, code)
+		s.journal.recordRevocation(t, serial, uint64(crlReason), code)
 	})
 	if err != nil {
 		return err
 	}
 	if code != reason.Accepted {
-		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", e.cert.SerialNumber)
+		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
 	}
 	return nil
 }
@@ -269,9 +281,16 @@ func (q search) amongImported(ctx context.Context, s *Service, limit int) ([]Rec
 	}
 	records := make([]Record, len(found))
 	for i, r := range found {
-		if records[i], err = s.importedEntry(r).record(q); err != nil {
-			return nil, err
+		issuer, _ := s.cfg.CAs().chainOf(r.Issuer)
+		record := q.describe(r.Certificate, issuer)
+		record.Imported = true
+		record.Credential = r.Credential
+		record.Account = r.Account
+		record.position.Issuer = r.Issuer
+		if r.Revocation != nil {
+			record.setRevocation(r.Revocation)
 		}
+		records[i] = record
 	}
 	return records, nil
 }

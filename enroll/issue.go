@@ -1,31 +1,22 @@
 package enroll
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"math/big"
-	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// An order is an authorised request on its way through a batch.
-type order struct {
-	*entry
-	request authority.Request
-	draft   *authority.Draft
-	seen    *client.Device // nil for the operator's own systems
-}
-
+// An outcome is the answer to one order of a batch.
 type outcome struct {
 	issued *Issued
 	err    error
@@ -43,8 +34,6 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.actor = actorOf(ctx, req.Client)
-	o.change = audittrail.ChangeOf(ctx)
 	out, err := s.requests.Do(ctx, o)
 	if errors.Is(err, store.ErrInProgress) {
 		return nil, ErrPending
@@ -60,261 +49,365 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 
 // authorize decides which certificate a request gets, and makes every check that is possible before signing.
 func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
-	o := &order{entry: &entry{id: req.ID, state: stateAccepted, protocolState: req.State, evidence: req.Evidence,
-		confirmWithin: req.ConfirmWithin, names: req.Names, template: req.Template, account: req.Account}}
-	var err error
-	switch c := req.Client; {
-	case c == nil:
-		o.request, err = s.systemRequest(ctx, o.template, o.names)
-	case c.Device != nil:
-		o.requester = c.KeyID
-		err = s.authorizeDevice(o, c.Device)
-	case c.Credential != "":
-		o.requester = c.KeyID
-		err = s.authorizeCredential(ctx, o, req)
-	default:
-		o.requester = c.KeyID
-		err = s.authorizeRenewal(ctx, o, c)
-	}
+	p, err := s.permitFor(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if c := req.Client; c != nil && c.Certificate != nil && authority.IsChallengeOnly(c.Certificate) {
-		o.request.ChallengeOnly = true // A renewal proves no more than the certificate that it renews.
+		p.signing.ChallengeOnly = true // A renewal proves no more than the certificate that it renews.
 	}
-	o.template = o.request.Program.Name
-	o.request.PublicKey = req.PublicKey
-	o.templateLife = time.Duration(s.defaultCA().Effective(o.request.Program).Validity) * time.Second
-	if err := o.shorten(req.NotAfter, s.cfg.Now()); err != nil {
+	p.signing.PublicKey = req.PublicKey
+	if err := shorten(&p.signing, req.NotAfter, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	if err := s.defaultCA().CheckKey(o.request); err != nil {
+	if err := s.defaultCA().CheckKey(p.signing); err != nil {
 		return nil, err
 	}
-	if o.draft, o.claim, err = s.checkRequest(ctx, o.request); err != nil {
+	draft, claim, err := s.checkRequest(ctx, p.signing)
+	if err != nil {
 		return nil, err
 	}
-	o.attribute(req)
-	return o, s.checkKeyOwner(ctx, o)
+
+	from := applicantOf(ctx, req.Client, req.Account)
+	key, err := keyID(req.PublicKey)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkKeyOwner(ctx, key, from.device); err != nil {
+		return nil, err
+	}
+	return &order{
+		request:      req,
+		from:         from,
+		permit:       p,
+		change:       audittrail.ChangeOf(ctx),
+		key:          key,
+		draft:        draft,
+		claim:        claim,
+		templateLife: time.Duration(s.defaultCA().Effective(p.signing.Program).Validity) * time.Second,
+	}, nil
 }
 
-// shorten makes the certificate end no later than notAfter, unless that is zero.
-func (o *order) shorten(notAfter, now time.Time) error {
-	switch limit := &o.request.NotAfter; {
-	case notAfter.IsZero():
-	case !notAfter.After(now):
+// permitFor chooses a request's template and names. The rules depend on how its client has authenticated.
+func (s *Service) permitFor(ctx context.Context, req Request) (permit, error) {
+	switch c := req.Client; {
+	case c == nil:
+		signing, err := s.systemRequest(ctx, req.Template, req.Names)
+		return permit{signing: signing, names: req.Names}, err
+	case c.Device != nil:
+		if c.Device.record == nil {
+			return permit{}, errors.New("enroll: the device was not authenticated by this service")
+		}
+		return permit{signing: c.Device.request}, c.Device.refusal
+	case c.Credential != "":
+		return s.authorizeCredential(ctx, req)
+	default:
+		return s.authorizeRenewal(ctx, c.Certificate, c.own)
+	}
+}
+
+// shorten makes a certificate end no later than notAfter, unless that is zero.
+func shorten(req *authority.Request, notAfter, now time.Time) error {
+	if notAfter.IsZero() {
+		return nil
+	}
+	if !notAfter.After(now) {
 		return reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past",
 			notAfter.UTC().Format(time.RFC3339))
-	case limit.IsZero() || notAfter.Before(*limit):
-		*limit = notAfter
+	}
+	if req.NotAfter.IsZero() || notAfter.Before(req.NotAfter) {
+		req.NotAfter = notAfter
 	}
 	return nil
 }
 
-// These start the party of a device's requests, and of those that go back to an ACME account.
-const (
-	devicePrefix  = "device:"
-	accountPrefix = "account:"
-)
-
-// attribute records whose limits an authorised request counts towards, and which certificate it renews.
-func (e *entry) attribute(req Request) {
-	switch c := req.Client; {
-	case c != nil && c.own != nil:
-		e.party, e.parent, e.family = c.own.party, c.own.id, cmp.Or(c.own.family, c.own.id)
-	case e.isDevice():
-		e.party = devicePrefix + hashText(e.device)
-	case req.Account != "":
-		e.party = accountPrefix + req.Account
-	case c != nil:
-		e.party = "credential:" + c.Credential
-	}
-}
-
-func (s *Service) authorizeDevice(o *order, device *Device) error {
-	d := device.record
-	if d == nil {
-		return errors.New("enroll: the device was not authenticated by this service")
-	}
-	o.request = device.request
-	o.names = Names{}
-	o.device = d.ID
-	o.deviceKey = d.Key
-	o.identity = d.KeyID
-	o.seen = d
-	o.foreign = device.foreign
-	o.publication = device.publication
-	return device.refusal
-}
-
 // checkKeyOwner refuses a key that is the identity of another device, or that the device has replaced. Its lookup also
-// shows that the ledger is reachable, so that nothing is signed while it is down.
-func (s *Service) checkKeyOwner(ctx context.Context, o *order) error {
-	key, err := keyID(o.request.PublicKey)
-	o.key = key
-	if err != nil || key == o.deviceKey || o.seen != nil && o.seen.Foreign && key == o.identity {
-		return err
+// shows that the ledger is reachable, so that nothing is signed while it is down. The device is nil for a system.
+func (s *Service) checkKeyOwner(ctx context.Context, key ledger.Hash, device *Device) error {
+	if device != nil {
+		if d := device.record; key == d.Key || d.Foreign && key == d.KeyID {
+			return nil
+		}
 	}
 	owner, err := read(ctx, s.devices, key)
-	if err == nil && owner != nil {
+	if err != nil {
+		return err
+	}
+	if owner != nil {
 		return reason.New(reason.KeyNotAccepted, "the key is published as another identity; generate a new key")
 	}
-	return err
+	return nil
+}
+
+// A job is an order that the journal has accepted, with its result so far. The result's state changes only after the
+// journal has committed the change.
+type job struct {
+	order  *order
+	result result
 }
 
 // issueBatch journals, signs and publishes orders. The ledger transaction and each SQL commit cover all of them.
 func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, error) {
-	all := make([]*entry, len(orders))
-	for i, o := range orders {
-		all[i] = o.entry
-	}
-	refusals, err := s.journal.accept(ctx, all, s.cfg.Limits.WithDefaults(), s.cfg.Now())
+	refusals, err := s.journal.accept(ctx, orders, s.cfg.Limits.WithDefaults(), s.cfg.Now())
 	if err != nil {
 		return nil, err
 	}
-	var accepted []*entry
-	seen := map[ledger.Hash]*client.Device{}
+	out := make([]outcome, len(orders))
+	var jobs []*job
+	var positions []int // of the jobs in orders
 	for i, o := range orders {
-		if refusals[i] == nil {
-			s.sign(ctx, o)
-			accepted = append(accepted, o.entry)
-			seen[o.device] = o.seen
+		if refusals[i] != nil {
+			out[i].err = refusals[i]
+			continue
 		}
+		jobs = append(jobs, &job{order: o, result: result{
+			state:         stateAccepted,
+			protocolState: o.request.State,
+			evidence:      o.request.Evidence,
+			account:       o.request.Account,
+		}})
+		positions = append(positions, i)
 	}
-	// A certificate reaches the ledger only after the journal has it. After any failure from here on, maintain finishes
-	// the request.
-	if err = s.journal.advance(ctx, accepted, stateAccepted, s.cfg.Now()); err == nil {
-		err = s.publish(ctx, accepted, seen)
+	if len(jobs) == 0 {
+		return out, nil
 	}
-	if err != nil && ctx.Err() == nil {
+
+	// After any failure from here on, maintain finishes the requests.
+	if err := s.signAndPublish(ctx, jobs); err != nil && ctx.Err() == nil {
 		s.cfg.Logger.Warn("cannot publish certificates now; the journal keeps them", "error", err)
 	}
-	out := make([]outcome, len(orders))
-	for i, o := range orders {
-		if out[i].err = refusals[i]; out[i].err == nil {
-			out[i].issued, out[i].err = s.outcomeOf(o.entry)
-		}
+	for i, j := range jobs {
+		issued, err := s.outcomeOf(j.result)
+		out[positions[i]] = outcome{issued, err}
 	}
 	return out, nil
 }
 
-// sign signs an order's certificate and sets the state that the journal is to record.
-func (s *Service) sign(ctx context.Context, o *order) {
-	ca := s.defaultCA()
-	var cert *x509.Certificate
-	err := s.catalog.CheckFree(ctx, o.claim) // Another holder may have asked for the same name meanwhile.
-	if err == nil {
-		cert, err = ca.SignDraft(o.draft)
-	}
-	if err == nil {
-		err = checkSerialUnused(ctx, s.imported, ca.Chain()[0], cert)
-	}
-	if err != nil {
-		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)
-		code, refused := reason.CodeOf(err)
-		if !refused {
-			code = reason.RequestAbandoned // The key's module or the database is away, so the client should try again.
-		}
-		o.next = stateRefused
-		o.refusal = code
-		return
-	}
-	o.next, o.cert, o.der, o.issuer = stateSigned, cert, cert.Raw, ledger.Sum(ca.Chain()[0].Raw)
-}
-
-// publish sends the signed certificates among the entries to the ledger and records the results. It is safe to send a
-// certificate again, so several instances may do this for the same entry.
-func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger.Hash]*client.Device) error {
-	entries = slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return e.state != stateSigned })
-	if len(entries) == 0 {
-		return nil
-	}
-	items := make([]client.Issuance, len(entries))
-	for i, e := range entries {
-		items[i] = client.Issuance{
-			Certificate: e.der,
-			CA:          e.issuer,
-			Evidence:    ledger.Sum(e.evidence),
-			Device:      e.deviceKey,
-			Seen:        seen[e.device],
-		}
-		if len(e.publication) > 0 {
-			_, args, _ := ledger.ParseBody(e.publication) // The service wrote it.
-			items[i].Foreign, _ = args.(*ledger.Foreign)
-		}
-	}
-	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
-	defer cancel()
-	outcomes, err := s.cfg.Publisher.Issue(attempt, items)
+// signAndPublish takes jobs as far as it can, and updates their results. A certificate reaches the ledger only after
+// the journal has it.
+func (s *Service) signAndPublish(ctx context.Context, jobs []*job) error {
+	signed, err := s.signAll(ctx, jobs)
 	if err != nil {
 		return err
 	}
-	var decided []*entry
-	var unknown error
-	for i, e := range entries {
-		switch o := outcomes[i]; {
-		case o.Err != nil:
-			unknown = o.Err
-			continue
-		case o.Code.OK() && o.Found.Effects.Advance != nil: // It is published, but a client must not get it.
-			s.cfg.Logger.Warn("the admins have revoked or suspended a request's key in advance", "request", e.id)
-			e.next = stateRefused
-			e.refusal = reason.KeyNotAccepted
-		case o.Code.OK():
-			e.next = statePublished
-			e.logIndex = o.Found.LogIndex
-			e.recheck = o.Code == reason.AlreadyPublished
-			e.recheck = e.recheck || vendorStatus(seen[e.device]) != ledger.NoStatus
-		default:
-			s.cfg.Logger.Warn("the ledger refused a certificate", "request", e.id, "reason", o.Code)
-			e.next = stateRefused
-			e.refusal = o.Code
-		}
-		decided = append(decided, e)
+	decisions, submitErr := s.submit(ctx, submissionsOf(signed))
+	moved, err := s.journal.decideAll(ctx, decisions, stateSigned, s.cfg.Now())
+	if err != nil {
+		return errors.Join(submitErr, err)
 	}
-	return errors.Join(unknown, s.journal.advance(ctx, decided, stateSigned, s.cfg.Now()))
+
+	byID := make(map[string]*job, len(signed))
+	for _, j := range signed {
+		byID[j.order.request.ID] = j
+	}
+	for i, d := range decisions {
+		j := byID[d.id]
+		if moved[i] {
+			j.result.state = d.state
+			j.result.refusal = d.refusal
+			continue
+		}
+		if err := j.reload(ctx, s.journal); err != nil {
+			return errors.Join(submitErr, err)
+		}
+	}
+	return submitErr
 }
 
-// outcomeOf returns what a client may learn about an entry. No other function hands out a certificate.
-func (s *Service) outcomeOf(e *entry) (*Issued, error) {
-	out := &Issued{State: e.protocolState}
-	switch e.state {
-	case stateAccepted, stateSigned:
-		return out, ErrPending
-	case stateRefused:
-		return out, reason.New(e.refusal, "no certificate was issued")
+// reload reads the result of a job that another instance has taken over.
+func (j *job) reload(ctx context.Context, from journal) error {
+	current, err := from.result(ctx, `id = $1`, j.order.request.ID)
+	if err != nil {
+		return err
 	}
-	out.Certificate = e.cert
-	if e.cert == nil {
-		var err error
-		if out.Certificate, err = x509.ParseCertificate(e.der); err != nil {
-			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+	j.result = current
+	return nil
+}
+
+// signAll signs the certificates of jobs, and records each certificate or refusal. It returns the jobs whose
+// certificates are now to be published.
+func (s *Service) signAll(ctx context.Context, jobs []*job) (signed []*job, _ error) {
+	for _, j := range jobs {
+		ca := s.defaultCA()
+		cert, err := s.sign(ctx, ca, j.order.draft, j.order.claim)
+		if err != nil {
+			s.cfg.Logger.Error("cannot sign a certificate", "request", j.order.request.ID, "error", err)
+			code, refused := reason.CodeOf(err)
+			if !refused { // The key's module or the database is away, so the client should try again.
+				code = reason.RequestAbandoned
+			}
+			j.result.refusal = code
+			continue
+		}
+		j.result.cert = cert
+		j.result.issuer = ledger.Sum(ca.Chain()[0].Raw)
+	}
+
+	now := s.cfg.Now()
+	moved := make([]bool, len(jobs))
+	err := s.journal.write(ctx, func(t *store.Tx) {
+		for i, j := range jobs {
+			o := j.order
+			if j.result.cert == nil {
+				d := decision{id: o.request.ID, change: o.change, state: stateRefused, refusal: j.result.refusal}
+				moved[i] = s.journal.decide(t, d, stateAccepted, now)
+			} else {
+				moved[i] = markSigned(t, o.request.ID, j.result.cert, j.result.issuer, o.from.isDevice(), now)
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for i, j := range jobs {
+		switch {
+		case !moved[i]:
+			if err := j.reload(ctx, s.journal); err != nil {
+				return nil, err
+			}
+		case j.result.cert == nil:
+			j.result.state = stateRefused
+		default:
+			j.result.state = stateSigned
+			signed = append(signed, j)
 		}
 	}
-	out.Evidence, out.Unconfirmed, out.Account, out.Imported = e.evidence, e.unconfirmed, e.account, e.offLedger()
+	return signed, nil
+}
+
+// sign signs one certificate, unless another holder has asked for one of its names meanwhile.
+func (s *Service) sign(
+	ctx context.Context, ca *authority.Authority, draft *authority.Draft, claim catalog.Claim,
+) (*x509.Certificate, error) {
+	if err := s.catalog.CheckFree(ctx, claim); err != nil {
+		return nil, err
+	}
+	cert, err := ca.SignDraft(draft)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkSerialUnused(ctx, s.imported, ca.Chain()[0], cert); err != nil {
+		return nil, err
+	}
+	return cert, nil
+}
+
+// A submission is a signed certificate on its way to the ledger.
+type submission struct {
+	id     string // of its request
+	change string // as in order; the journal does not store it
+	item   client.Issuance
+}
+
+// submissionsOf returns the submissions of signed jobs. Those of one device share the last record of it in the batch.
+func submissionsOf(jobs []*job) []submission {
+	seen := map[ledger.Hash]*client.Device{}
+	for _, j := range jobs {
+		if d := j.order.from.device; d != nil {
+			seen[d.record.ID] = d.record
+		}
+	}
+	all := make([]submission, len(jobs))
+	for i, j := range jobs {
+		item := client.Issuance{
+			Certificate: j.result.cert.Raw,
+			CA:          j.result.issuer,
+			Evidence:    ledger.Sum(j.order.request.Evidence),
+		}
+		if d := j.order.from.device; d != nil {
+			item.Device = d.record.Key
+			item.Seen = seen[d.record.ID]
+			item.Foreign = parsePublication(d.publication)
+		}
+		all[i] = submission{id: j.order.request.ID, change: j.order.change, item: item}
+	}
+	return all
+}
+
+// submit sends certificates to the ledger and returns its decisions. The error says why some are missing, and the
+// caller must record the others all the same. It is safe to send a certificate again, so several instances may do this
+// for the same request.
+func (s *Service) submit(ctx context.Context, all []submission) (decisions []decision, undecided error) {
+	if len(all) == 0 {
+		return nil, nil
+	}
+	items := make([]client.Issuance, len(all))
+	for i, sub := range all {
+		items[i] = sub.item
+	}
+	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
+	defer cancel()
+	outcomes, err := s.cfg.Publisher.Issue(ctx, items)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, sub := range all {
+		d := decision{id: sub.id, change: sub.change}
+		switch o := outcomes[i]; {
+		case o.Err != nil:
+			undecided = o.Err
+			continue
+		case o.Code.OK() && o.Found.Effects.Advance != nil: // It is published, but a client must not get it.
+			s.cfg.Logger.Warn("the admins have revoked or suspended a request's key in advance", "request", sub.id)
+			d.state = stateRefused
+			d.refusal = reason.KeyNotAccepted
+		case o.Code.OK():
+			d.state = statePublished
+			d.logIndex = o.Found.LogIndex
+			d.recheck = o.Code == reason.AlreadyPublished || vendorStatus(sub.item.Seen) != ledger.NoStatus
+		default:
+			s.cfg.Logger.Warn("the ledger refused a certificate", "request", sub.id, "reason", o.Code)
+			d.state = stateRefused
+			d.refusal = o.Code
+		}
+		decisions = append(decisions, d)
+	}
+	return decisions, undecided
+}
+
+// outcomeOf returns what a client may learn of a result. No other function hands out a certificate.
+func (s *Service) outcomeOf(r result) (*Issued, error) {
+	switch r.state {
+	case stateAccepted, stateSigned:
+		return &Issued{State: r.protocolState}, ErrPending
+	case stateRefused:
+		return &Issued{State: r.protocolState}, reason.New(r.refusal, "no certificate was issued")
+	}
 	cas := s.cfg.CAs()
-	out.Chain = cas.Chains[e.issuer]
-	out.Cross = cas.Cross[e.issuer]
-	out.Revoked = e.revoked || e.revokeFor != 0
-	return out, nil
+	return &Issued{
+		State:       r.protocolState,
+		Certificate: r.cert,
+		Chain:       cas.Chains[r.issuer],
+		Cross:       cas.Cross[r.issuer],
+		Evidence:    r.evidence,
+		Account:     r.account,
+		Imported:    r.offLedger,
+		Unconfirmed: r.unconfirmed,
+		Revoked:     r.revoked,
+	}, nil
 }
 
 // Result implements [Issuer].
 func (s *Service) Result(ctx context.Context, id string) (*Issued, error) {
-	e, err := s.journal.byID(ctx, id)
+	r, err := s.journal.result(ctx, `id = $1`, id)
 	if err != nil {
 		return nil, err
 	}
-	return s.outcomeOf(e)
+	return s.outcomeOf(r)
 }
 
 // Certificate implements [Issuer].
 func (s *Service) Certificate(ctx context.Context, serial *big.Int) (*Issued, error) {
-	e, err := s.bySerial(ctx, serial)
+	r, err := s.journal.result(ctx, hasSerial, serial.Text(16))
+	if errors.Is(err, ErrNotFound) {
+		r, err = s.importedResult(ctx, serial)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return s.outcomeOf(e)
+	return s.outcomeOf(r)
 }
 
 // Confirm implements [Issuer]. It refuses a confirmation that comes after the service has decided to revoke.

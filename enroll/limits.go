@@ -69,61 +69,66 @@ func RetryAfter(err error) time.Duration {
 
 // checkLimits returns the refusal of a new request that exceeds a limit, or nil. Instances do not wait for each other,
 // so each may admit one request more.
-func (e *entry) checkLimits(t *store.Tx, limits Limits, now time.Time) error {
+func (a *applicant) checkLimits(t *store.Tx, templateLife time.Duration, limits Limits, now time.Time) error {
 	limit := limits.Account
 	who := "this account or credential"
-	if e.isDevice() {
+	if a.isDevice() {
 		limit = limits.Device
 		who = "this device"
 	}
-	if e.party == "" {
+	if a.party == "" {
 		return nil
 	}
-	if e.parent == "" {
-		return checkRate(t, `party = $3 AND family = ''`, e.party, limit, who+" has had %d certificates", now)
+	if !a.isRenewal() {
+		return checkRate(t, `party = $3 AND family = ''`, a.party, limit, who+" has had %d certificates", now)
 	}
-	err := checkRate(t, `family = $3 AND family <> ''`, e.family, limits.Renewals,
+	err := checkRate(t, `family = $3 AND family <> ''`, a.family, limits.Renewals,
 		"this enrolment has had %d renewals", now)
 	if err != nil {
 		return err
 	}
-	if !e.isDevice() {
-		last, err := newestRequest(t, `family = $1 AND family <> ''`, e.family)
-		if err != nil || last == nil || last.isDue(e.templateLife, limits, now) {
+	if !a.isDevice() {
+		last, found, err := newestRequest(t, `family = $1 AND family <> ''`, a.family)
+		if err != nil {
 			return err
 		}
+		if !found || last.isDue(templateLife, limits, now) {
+			return nil
+		}
 	}
-	return checkRate(t, `party = $3 AND family <> ''`, e.party, limit, who+" has had %d renewals", now)
+	return checkRate(t, `party = $3 AND family <> ''`, a.party, limit, who+" has had %d renewals", now)
 }
 
-// checkOpenLimit returns the refusal of a new request that exceeds Limits.Open, or nil. A renewal that is due neither
-// counts nor is refused, so newcomers cannot keep the existing accounts from renewing.
-func (e *entry) checkOpenLimit(t *store.Tx, limits Limits, now time.Time) error {
-	if !e.openLimit {
-		return nil
+// checkOpenLimit refuses a party's new request that exceeds Limits.Open, and reports whether it counts towards that
+// limit. A renewal that is due neither counts nor is refused, so newcomers cannot keep the existing accounts from
+// renewing.
+func (p *permit) checkOpenLimit(
+	t *store.Tx, party string, templateLife time.Duration, limits Limits, now time.Time,
+) (counts bool, _ error) {
+	if !p.open {
+		return false, nil
 	}
-	names, _ := json.Marshal(e.names) // strings cannot fail
-	last, err := newestRequest(t, `party = $1 AND names = $2 AND family = ''`, e.party, string(names))
-	e.openLimit = last == nil || !last.isDue(e.templateLife, limits, now)
-	if err != nil || !e.openLimit {
-		return err
+	names, _ := json.Marshal(p.names) // strings cannot fail
+	last, found, err := newestRequest(t, `party = $1 AND names = $2 AND family = ''`, party, string(names))
+	if err != nil {
+		return false, err
 	}
-	return checkRate(t, `credential = $3 AND open_limit > 0`, e.credential, limits.Open,
+	if found && last.isDue(templateLife, limits, now) {
+		return false, nil
+	}
+	return true, checkRate(t, `credential = $3 AND open_limit > 0`, p.credential, limits.Open,
 		"this open directory has had %d new certificates", now)
 }
 
 // A lifespan is the time from a request to the expiry of its certificate.
 type lifespan struct{ created, notAfter time.Time }
 
-// newestRequest returns the lifespan of the newest request that meets a condition and was not refused, or nil.
-func newestRequest(t *store.Tx, where string, args ...any) (*lifespan, error) {
+// newestRequest returns the lifespan of the newest request that meets a condition and was not refused, if any.
+func newestRequest(t *store.Tx, where string, args ...any) (lifespan, bool, error) {
 	var l lifespan
 	found, err := t.Row(`SELECT created, not_after FROM enroll_requests WHERE `+where+` AND refusal = 0
 		ORDER BY created DESC LIMIT 1`, args, store.Millis(&l.created), store.Millis(&l.notAfter))
-	if !found {
-		return nil, unavailable(err)
-	}
-	return &l, nil
+	return l, found, unavailable(err)
 }
 
 // isDue reports whether the certificate's renewal is due. A client can ask for a shorter lifetime than its template
@@ -133,13 +138,6 @@ func (l lifespan) isDue(templateLife time.Duration, limits Limits, now time.Time
 	least := min(templateLife/dueParts, limitWindow/time.Duration(renewals))
 	pause := max(l.notAfter.Sub(l.created)/dueParts, least)
 	return now.Sub(l.created).Abs() >= min(pause, limitWindow)
-}
-
-// recordOpenLimit makes a request that t has inserted count towards Limits.Open, if it does.
-func (e *entry) recordOpenLimit(t *store.Tx) {
-	if e.openLimit {
-		t.Change(`UPDATE enroll_requests SET open_limit = 1 WHERE id = $1`, e.id)
-	}
 }
 
 // checkRate counts the recent requests that meet a condition, in which $3 stands for value. It ignores those that a
@@ -168,14 +166,14 @@ func checkRate(t *store.Tx, where, value string, limit int, format string, now t
 
 // makeRoom keeps a device's renewal from pushing out a certificate that the renewing key does not descend from. If the
 // family is full, it schedules the revocation of the oldest predecessor. If there is none, it returns a refusal.
-func (e *entry) makeRoom(t *store.Tx, now time.Time) error {
-	if e.parent == "" || !e.isDevice() {
+func (a *applicant) makeRoom(t *store.Tx, now time.Time) error {
+	if !a.isDevice() {
 		return nil
 	}
 	var live int
 	_, err := t.Row(`SELECT COUNT(*) FROM enroll_requests WHERE (id = $1 OR family = $1 AND family <> '')
 		AND refusal = 0
-		AND revoked = 0 AND (not_after = 0 OR not_after > $2)`, []any{e.family, now.UnixMilli()}, &live)
+		AND revoked = 0 AND (not_after = 0 OR not_after > $2)`, []any{a.family, now.UnixMilli()}, &live)
 	if err != nil {
 		return unavailable(err)
 	}
@@ -185,7 +183,7 @@ func (e *entry) makeRoom(t *store.Tx, now time.Time) error {
 	if live < familySize+familySlack && t.Change(predecessors+`UPDATE enroll_requests SET revoke_for = $3 WHERE id = (
 		SELECT r.id FROM predecessors JOIN enroll_requests r USING (id) WHERE r.revoked = 0 AND r.revoke_for = 0
 		AND r.not_after > $2
-		ORDER BY r.log_index LIMIT 1)`, e.parent, now.UnixMilli(), reasonSuperseded) {
+		ORDER BY r.log_index LIMIT 1)`, a.parent, now.UnixMilli(), reasonSuperseded) {
 		return nil
 	}
 	return reason.New(reason.IssuanceLimitReached,

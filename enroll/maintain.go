@@ -52,23 +52,20 @@ func (s *Service) finishRequests(ctx context.Context) (int, error) {
 		return 0, nil // The service finishes them after the move.
 	}
 	now := s.cfg.Now()
-	entries, err := s.journal.list(ctx, `log_index IS NULL AND refusal = 0 AND retry_at <= $1 ORDER BY retry_at`,
-		now.UnixMilli())
+	unsigned, signed, err := s.journal.overdue(ctx, now)
 	if err != nil {
 		return 0, err
 	}
-	var unsigned []*entry
-	for _, e := range entries {
-		if e.state == stateAccepted {
-			e.next = stateRefused
-			e.refusal = reason.RequestAbandoned
-			unsigned = append(unsigned, e)
-		}
+	abandoned := make([]decision, len(unsigned))
+	for i, id := range unsigned {
+		abandoned[i] = decision{id: id, state: stateRefused, refusal: reason.RequestAbandoned}
 	}
-	if err := s.journal.advance(ctx, unsigned, stateAccepted, now); err != nil {
+	if _, err := s.journal.decideAll(ctx, abandoned, stateAccepted, now); err != nil {
 		return 0, err
 	}
-	return len(entries), s.publish(ctx, entries, nil)
+	decisions, submitErr := s.submit(ctx, signed)
+	_, err = s.journal.decideAll(ctx, decisions, stateSigned, s.cfg.Now())
+	return len(unsigned) + len(signed), errors.Join(submitErr, err)
 }
 
 // expireConfirmations schedules the revocation of certificates that their clients did not confirm in time.
@@ -81,23 +78,24 @@ func (s *Service) expireConfirmations(ctx context.Context) error {
 // submitRevocations sends the scheduled revocations to the ledger.
 func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 	now := s.cfg.Now()
-	entries, err := s.journal.list(ctx, `revoke_for > 0 AND state = 'published' AND retry_at <= $1`, now.UnixMilli())
+	rows, err := s.journal.certificates(ctx, `revoke_for > 0 AND state = 'published' AND retry_at <= $1`,
+		now.UnixMilli())
 	if err != nil {
 		return 0, err
 	}
-	if len(entries) == 0 {
+	if len(rows) == 0 {
 		return 0, nil
 	}
-	codes, err := s.revoke(ctx, entries)
+	codes, err := s.revokeScheduled(ctx, rows)
 	if err != nil {
 		return 0, err
 	}
-	return len(entries), s.journal.write(ctx, func(t *store.Tx) {
-		for i, e := range entries {
+	return len(rows), s.journal.write(ctx, func(t *store.Tx) {
+		for i, row := range rows {
 			if !isRevoked(codes[i]) {
-				s.cfg.Logger.Error("the ledger refused a revocation", "log_index", e.logIndex, "reason", codes[i])
+				s.cfg.Logger.Error("the ledger refused a revocation", "log_index", row.logIndex, "reason", codes[i])
 				t.Change(`UPDATE enroll_requests SET retry_at = $2 WHERE id = $1`,
-					e.id, now.Add(refusedPause).UnixMilli())
+					row.id, now.Add(refusedPause).UnixMilli())
 			}
 		}
 	})

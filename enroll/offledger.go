@@ -24,35 +24,37 @@ import (
 // localStatuses is the part of a Service that chooses between the ledger and the database for a status.
 type localStatuses struct{ s *Service }
 
-// offLedger reports whether the ledger lacks the certificate of an entry in the state statePublished.
-func (e *entry) offLedger() bool { return e.logIndex == 0 }
-
-// issuerKeyOf returns the imported.IssuerKey of the CA that signed an entry's certificate.
-func (l localStatuses) issuerKeyOf(e *entry) string {
-	return imported.IssuerKey(l.s.cfg.CAs().Chains[e.issuer][0]) // An issuer is never deleted.
+// issuerKeyOf returns the imported.IssuerKey of the CA whose certificate has the SHA-256 issuer.
+func (l localStatuses) issuerKeyOf(issuer ledger.Hash) string {
+	return imported.IssuerKey(l.s.cfg.CAs().Chains[issuer][0]) // An issuer is never deleted.
 }
 
-// list adds the revocation or the suspension of an entry, whose cert is set, to the CRLs and to OCSP.
-func (l localStatuses) list(t *store.Tx, e *entry, crlReason uint64, since time.Time) {
-	(&imported.Record{Certificate: e.cert, Issuer: l.issuerKeyOf(e)}).Revoke(t, int(crlReason), since)
+// list adds the revocation or the suspension of a certificate to the CRLs and to OCSP.
+func (l localStatuses) list(
+	t *store.Tx, cert *x509.Certificate, issuer ledger.Hash, crlReason uint64, since time.Time,
+) {
+	record := imported.Record{Certificate: cert, Issuer: l.issuerKeyOf(issuer)}
+	record.Revoke(t, int(crlReason), since)
 }
 
-// revocation returns the revocation or the suspension that list has stored for an entry, or nil.
-func (l localStatuses) revocation(ctx context.Context, e *entry) (*imported.Revocation, error) {
-	_, revocation, err := l.s.imported.Status(ctx, l.issuerKeyOf(e), e.cert.SerialNumber)
-	return revocation, unavailable(err)
+// revocation returns the revocation or the suspension that list has stored for a certificate, or nil.
+func (l localStatuses) revocation(
+	ctx context.Context, cert *x509.Certificate, issuer ledger.Hash,
+) (*imported.Revocation, error) {
+	_, stored, err := l.s.imported.Status(ctx, l.issuerKeyOf(issuer), cert.SerialNumber)
+	return stored, unavailable(err)
 }
 
 // status returns the status of a certificate in the journal, from the ledger if that has it.
-func (l localStatuses) status(ctx context.Context, e *entry) (ledger.Status, error) {
-	if e.offLedger() {
-		revocation, err := l.revocation(ctx, e)
+func (l localStatuses) status(ctx context.Context, cert *x509.Certificate, row certRow) (ledger.Status, error) {
+	if row.offLedger() {
+		stored, err := l.revocation(ctx, cert, row.issuer)
 		if err != nil {
 			return ledger.NoStatus, err
 		}
-		return l.withAdvance(e.cert, revocation)
+		return l.withAdvance(cert, stored)
 	}
-	verified, err := read(ctx, l.s.statuses, e.logIndex)
+	verified, err := read(ctx, l.s.statuses, row.logIndex)
 	if err != nil {
 		return ledger.NoStatus, err
 	}
@@ -95,10 +97,10 @@ func advanceOf(state *mirror.State, cert *x509.Certificate) (*imported.Revocatio
 // followAdmins revokes the certificates that the ledger lacks, if the admins have revoked them there in advance, or
 // have revoked everything of their CA or of the organisation.
 func (l localStatuses) followAdmins(ctx context.Context) error {
-	page := func(state *mirror.State, entries []*entry) error {
+	page := func(state *mirror.State, rows []certRow) error {
 		reasons := map[string]int{}
-		for _, e := range entries {
-			cert, err := x509.ParseCertificate(e.der)
+		for _, row := range rows {
+			cert, err := x509.ParseCertificate(row.der)
 			if err != nil {
 				return err
 			}
@@ -106,12 +108,12 @@ func (l localStatuses) followAdmins(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			ca := ledger.Sum(l.s.cfg.CAs().Chains[e.issuer][0].RawSubjectPublicKeyInfo)
+			ca := ledger.Sum(l.s.cfg.CAs().Chains[row.issuer][0].RawSubjectPublicKeyInfo)
 			switch {
 			case statusOf(advance) == ledger.Revoked:
-				reasons[e.id] = cmp.Or(advance.Reason, reasonPrivilegeWithdrawn)
+				reasons[row.id] = cmp.Or(advance.Reason, reasonPrivilegeWithdrawn)
 			case state.RevokesAll(l.s.cfg.Operator, ca):
-				reasons[e.id] = reasonPrivilegeWithdrawn
+				reasons[row.id] = reasonPrivilegeWithdrawn
 			}
 		}
 		if len(reasons) == 0 {
@@ -130,35 +132,35 @@ func (l localStatuses) followAdmins(ctx context.Context) error {
 
 // send is the part of Service.revoke that makes the revocations final. The service lists by itself those that its
 // ledger cannot take, because it lacks the certificate or is frozen.
-func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Code, error) {
+func (l localStatuses) send(ctx context.Context, revocations []revocation) ([]reason.Code, error) {
 	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()
-	var own []*entry
+	var own []revocation
 	var items []client.Revocation
 	var at []int
-	for i, e := range entries {
-		if e.offLedger() || l.s.cfg.Destination != nil {
-			own = append(own, e)
+	for i, r := range revocations {
+		if r.logIndex == 0 || l.s.cfg.Destination != nil {
+			own = append(own, r)
 			continue
 		}
-		item := client.Revocation{LogIndex: e.logIndex, Key: ledger.Sum(e.cert.RawSubjectPublicKeyInfo),
-			Reason: e.revokeFor}
+		item := client.Revocation{LogIndex: r.logIndex, Key: ledger.Sum(r.cert.RawSubjectPublicKeyInfo),
+			Reason: r.reason}
 		items = append(items, item)
 		at = append(at, i)
 	}
 	if len(own) > 0 {
 		err := l.s.journal.write(ctx, func(t *store.Tx) {
-			for _, e := range own {
-				l.list(t, e, e.revokeFor, l.s.cfg.Now())
+			for _, r := range own {
+				l.list(t, r.cert, r.issuer, r.reason, l.s.cfg.Now())
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(entries))
+	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(revocations))
 	if to := l.s.cfg.Destination; to != nil {
-		for some := range slices.Chunk(entries, ledger.OperationsFor(len(to.Admins))) {
+		for some := range slices.Chunk(revocations, ledger.OperationsFor(len(to.Admins))) {
 			if err := UnitingOf(l.s).revokeThere(ctx, some); err != nil {
 				return nil, err
 			}
@@ -181,10 +183,10 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 // an imported certificate. A certificate that is suspended in that way stays so. A node's unverified report that a
 // device is missing changes nothing here, because it has no proof.
 func (l localStatuses) followDevices(ctx context.Context) error {
-	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, func(_ *mirror.State, entries []*entry) error {
-		ids := make([]ledger.Hash, len(entries))
-		for i, e := range entries {
-			ids[i] = e.device
+	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, func(_ *mirror.State, rows []certRow) error {
+		ids := make([]ledger.Hash, len(rows))
+		for i, row := range rows {
+			ids[i] = row.device
 		}
 		devices, err := l.s.cfg.Ledger.Devices(ctx, ids)
 		if err != nil {
@@ -195,7 +197,7 @@ func (l localStatuses) followDevices(ctx context.Context) error {
 				if d != nil && (d.Status != ledger.Good && !l.s.independent(d) || d.Holder != l.s.cfg.Operator ||
 					d.Activation > ledger.Good) {
 					t.Change(`UPDATE enroll_requests SET revoke_for = $2 WHERE id = $1 AND revoked + revoke_for = 0`,
-						entries[i].id, reasonPrivilegeWithdrawn)
+						rows[i].id, reasonPrivilegeWithdrawn)
 				}
 			}
 		})

@@ -17,8 +17,8 @@ import (
 // lack certificates and revocations that the journal has, and uses their log indexes for other entries. The service
 // then publishes and revokes them again. That is harmless if the mirror was merely behind.
 func (s *Service) repairJournal(ctx context.Context) error {
-	err := s.journal.eachPage(ctx, s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
-		return s.repairEntries(ctx, state, entries)
+	err := s.journal.eachPage(ctx, s.cfg.Mirror, func(state *mirror.State, rows []certRow) error {
+		return s.repairRows(ctx, state, rows)
 	}, `state = 'published' AND log_index + 0 > 0 AND created < $2 AND not_after > $2`, s.cfg.Mirror.AsOf().UnixMilli())
 	if err != nil {
 		return err
@@ -29,39 +29,39 @@ func (s *Service) repairJournal(ctx context.Context) error {
 	})
 }
 
-// eachPage passes the entries that meet a condition to f, a few at a time and with the mirror's state. In the
+// eachPage passes the certificates that meet a condition to f, a few at a time and with the mirror's state. In the
 // condition, $2 stands for value.
 func (j journal) eachPage(
-	ctx context.Context, m *mirror.Mirror, f func(*mirror.State, []*entry) error, where string, value any,
+	ctx context.Context, m *mirror.Mirror, f func(*mirror.State, []certRow) error, where string, value any,
 ) error {
 	for after := ""; ; {
-		entries, err := j.list(ctx, `id > $1 AND `+where+` ORDER BY id`, after, value)
+		rows, err := j.certificates(ctx, `id > $1 AND `+where+` ORDER BY id`, after, value)
 		if err != nil {
 			return err
 		}
-		if len(entries) == 0 {
+		if len(rows) == 0 {
 			return nil
 		}
-		after = entries[len(entries)-1].id
-		if err := m.Read(func(state *mirror.State) error { return f(state, entries) }); err != nil {
+		after = rows[len(rows)-1].id
+		if err := m.Read(func(state *mirror.State) error { return f(state, rows) }); err != nil {
 			return err
 		}
 	}
 }
 
-// repairEntries schedules the publications and revocations of the entries that the state lacks.
-func (s *Service) repairEntries(ctx context.Context, state *mirror.State, entries []*entry) error {
-	var unpublished, unrevoked []*entry
-	for _, e := range entries {
-		c, err := state.Lookup(ledger.Sum(e.der))
+// repairRows schedules the publications and revocations of the certificates that the state lacks.
+func (s *Service) repairRows(ctx context.Context, state *mirror.State, rows []certRow) error {
+	var unpublished, unrevoked []certRow
+	for _, row := range rows {
+		c, err := state.Lookup(ledger.Sum(row.der))
 		if err != nil {
 			return err
 		}
-		if c == nil || c.Index != e.logIndex {
-			unpublished = append(unpublished, e)
+		if c == nil || c.Index != row.logIndex {
+			unpublished = append(unpublished, row)
 		}
-		if e.revoked && (c == nil || c.Status != ledger.Revoked) {
-			unrevoked = append(unrevoked, e)
+		if row.revoked && (c == nil || c.Status != ledger.Revoked) {
+			unrevoked = append(unrevoked, row)
 		}
 	}
 	if len(unpublished)+len(unrevoked) == 0 {
@@ -70,13 +70,13 @@ func (s *Service) repairEntries(ctx context.Context, state *mirror.State, entrie
 	s.cfg.Logger.Warn("the log lacks entries that the journal has; submitting them again",
 		"certificates", len(unpublished), "revocations", len(unrevoked))
 	return s.journal.write(ctx, func(t *store.Tx) {
-		for _, e := range unrevoked {
+		for _, row := range unrevoked {
 			t.Change(`UPDATE enroll_requests SET revoked = 0, revoke_for = COALESCE(`+recordedReason()+`, $2)
-				WHERE id = $1`, e.id, reasonPrivilegeWithdrawn)
+				WHERE id = $1`, row.id, reasonPrivilegeWithdrawn)
 		}
-		for _, e := range unpublished { // A client that has confirmed its certificate does not do so again.
+		for _, row := range unpublished { // A client that has confirmed its certificate does not do so again.
 			t.Change(`UPDATE enroll_requests SET state = 'signed', log_index = NULL, recheck = 0,
-				confirm_within = CASE WHEN confirm_by > 0 THEN confirm_within ELSE 0 END WHERE id = $1`, e.id)
+				confirm_within = CASE WHEN confirm_by > 0 THEN confirm_within ELSE 0 END WHERE id = $1`, row.id)
 		}
 	})
 }

@@ -102,30 +102,11 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 	if err != nil {
 		return nil, err
 	}
-	columns := func(e *entry) []any {
-		return []any{
-			&e.id, &e.der, &e.template, (*hashColumn)(&e.device), &e.credential, &e.account, &e.logIndex, &e.revoked,
-			&e.revokeFor, (*hashColumn)(&e.issuer),
-		}
-	}
-	query, args := q.query(limit)
-	entries, err := store.Collect(ctx, s.cfg.DB, columns, query, args...)
+	issued, err := q.amongIssued(ctx, s, limit)
 	if err != nil {
-		return nil, unavailable(err)
+		return nil, err
 	}
-	for _, e := range entries {
-		r, err := e.record(q)
-		if err != nil {
-			return nil, err
-		}
-		if e.offLedger() && e.revoked && q.Serial != "" {
-			if revocation, _ := s.local.revocation(ctx, &e); revocation != nil { // The rest is useful without it.
-				r.Revoked = revocation.Time
-				r.Reason = ledger.ReasonName(uint64(revocation.Reason))
-			}
-		}
-		records = append(records, r)
-	}
+	records = append(records, issued...)
 	slices.SortStableFunc(records, func(a, b Record) int {
 		return cmp.Or(a.NotAfter.Compare(b.NotAfter), strings.Compare(a.Serial, b.Serial))
 	})
@@ -268,65 +249,89 @@ func (q search) query(limit int) (string, []any) {
 	if !q.ExpiresBefore.IsZero() {
 		w.And(`not_after < ?`, q.ExpiresBefore.UnixMilli())
 	}
-	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for,
-		issuer FROM enroll_requests WHERE %s ORDER BY not_after, serial LIMIT %d`, &w, limit), w.Args
+	return fmt.Sprintf(`SELECT %s, template, credential, account FROM enroll_requests
+		WHERE %s ORDER BY not_after, serial LIMIT %d`, certColumns, &w, limit), w.Args
 }
 
-// record describes an entry that a search has found.
-func (e *entry) record(q search) (_ Record, err error) {
-	if e.cert == nil {
-		if e.cert, err = x509.ParseCertificate(e.der); err != nil {
-			return Record{}, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+// amongIssued is the part of Search for the certificates in the journal.
+func (q search) amongIssued(ctx context.Context, s *Service, limit int) ([]Record, error) {
+	type match struct {
+		certRow
+		template, credential, account string
+	}
+	columns := func(m *match) []any { return append(m.columns(), &m.template, &m.credential, &m.account) }
+	query, args := q.query(limit)
+	matches, err := store.Collect(ctx, s.cfg.DB, columns, query, args...)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+
+	records := make([]Record, len(matches))
+	for i, m := range matches {
+		cert, err := parseStored(m.id, m.der)
+		if err != nil {
+			return nil, err
 		}
+		r := q.describe(cert, m.issuer)
+		r.Template = m.template
+		r.Credential = m.credential
+		r.Account = m.account
+		r.LogIndex = m.logIndex
+		if m.isDevice() {
+			r.Device = hashText(m.device)
+			r.DeviceSerial = cert.Subject.SerialNumber
+		}
+		if m.revoked {
+			r.Status = "revoked"
+		} else if m.revokeFor != 0 {
+			r.Status = "revoking"
+		}
+		if m.offLedger() && m.revoked && q.Serial != "" {
+			if stored, _ := s.local.revocation(ctx, cert, m.issuer); stored != nil { // The rest is useful without it.
+				r.setRevocation(stored)
+			}
+		}
+		records[i] = r
 	}
-	cert := e.cert
+	return records, nil
+}
+
+// describe returns the part of a Record that follows from a certificate and the SHA-256 of its issuer's certificate.
+func (q search) describe(cert *x509.Certificate, issuer ledger.Hash) Record {
+	serial := cert.SerialNumber.Text(16)
 	r := Record{
-		Serial:     cert.SerialNumber.Text(16),
-		Status:     "valid",
-		Names:      imported.Names(cert),
-		Template:   e.template,
-		NotBefore:  cert.NotBefore,
-		NotAfter:   cert.NotAfter,
-		Device:     hashText(e.device),
-		Credential: e.credential,
-		Account:    e.account,
-		LogIndex:   e.logIndex,
-		Issuer:     fmt.Sprintf("%.*s", issuerIDLength, hashText(e.issuer)),
-		Imported:   e.imported != nil,
+		Serial:    serial,
+		Status:    "valid",
+		Names:     imported.Names(cert),
+		NotBefore: cert.NotBefore,
+		NotAfter:  cert.NotAfter,
+		Issuer:    fmt.Sprintf("%.*s", issuerIDLength, hashText(issuer)),
+		position:  imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: serial},
 	}
-	r.position = imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}
-	if r.Imported {
-		r.position.Issuer = e.imported.Issuer
-	}
-	if r.Imported && e.imported.Revocation != nil {
-		r.Revoked = e.imported.Revocation.Time
-		r.Reason = ledger.ReasonName(uint64(e.imported.Revocation.Reason))
-	}
-	if e.isDevice() {
-		r.DeviceSerial = cert.Subject.SerialNumber
-	}
-	if q.Serial != "" {
-		r.PEM = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: e.der}))
-	}
-	switch {
-	case e.revoked:
-		r.Status = "revoked"
-	case e.revokeFor != 0:
-		r.Status = "revoking"
-	case q.now.After(cert.NotAfter):
+	if q.now.After(cert.NotAfter) {
 		r.Status = "expired"
 	}
-	return r, nil
+	if q.Serial != "" {
+		r.PEM = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}))
+	}
+	return r
 }
 
-// index stores the terms by which Search finds a certificate that this process has signed.
-func (e *entry) index(t *store.Tx) {
-	terms := imported.Terms(e.cert)
-	if e.isDevice() {
-		terms = append(terms, "device:"+e.cert.Subject.SerialNumber)
+// setRevocation adds a revocation whose date and reason the database has.
+func (r *Record) setRevocation(stored *imported.Revocation) {
+	r.Status = "revoked"
+	r.Revoked = stored.Time
+	r.Reason = ledger.ReasonName(uint64(stored.Reason))
+}
+
+// indexTerms stores the terms by which Search finds the certificate of a request.
+func indexTerms(t *store.Tx, id string, cert *x509.Certificate, isDevice bool) {
+	terms := imported.Terms(cert)
+	if isDevice {
+		terms = append(terms, "device:"+cert.Subject.SerialNumber)
 	}
 	for _, term := range terms {
 		t.Change(`INSERT INTO enroll_terms (request, term, not_after) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
-			e.id, term, e.cert.NotAfter.UnixMilli())
+			id, term, cert.NotAfter.UnixMilli())
 	}
 }

@@ -2,8 +2,6 @@ package enroll
 
 import (
 	"context"
-	"crypto/x509"
-	"fmt"
 	"slices"
 
 	"github.com/quorate-pki/quorate/client"
@@ -14,28 +12,28 @@ import (
 // revocation ends a device's suspension if it covers the suspended identity certificate, and another one is good. It
 // makes a vendor's suspension count if it overrules an independent activation.
 func followSuspensions(
-	ctx context.Context, s *Service, entries []*entry,
+	ctx context.Context, s *Service, rows []certRow,
 	statuses map[uint64]*client.VerifiedStatus, devices map[ledger.Hash]*client.Device,
 ) error {
 	if s.cfg.Destination != nil {
 		return nil // The ledger takes no more changes during uniting.
 	}
 	var items []client.Revocation
-	for _, e := range entries {
-		d := devices[e.device]
+	for _, row := range rows {
+		d := devices[row.device]
 		if d == nil || s.independent(d) {
 			continue
 		}
-		why, needed := correction(statuses[e.logIndex].Status, d)
+		why, needed := correction(statuses[row.logIndex].Status, d)
 		if !needed {
 			continue
 		}
-		cert, err := x509.ParseCertificate(e.der)
+		cert, err := parseStored(row.id, row.der)
 		if err != nil {
-			return fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+			return err
 		}
 		key := ledger.Sum(cert.RawSubjectPublicKeyInfo)
-		items = append(items, client.Revocation{LogIndex: e.logIndex, Key: key, Reason: why})
+		items = append(items, client.Revocation{LogIndex: row.logIndex, Key: key, Reason: why})
 	}
 	if len(items) == 0 {
 		return nil

@@ -45,7 +45,7 @@ var errNoAdmins = fmt.Errorf("%w: only quorate unite has the admin keys that rev
 // Settle records in the journal what the mirror has, and schedules the revocations that follow from it. A signed
 // certificate that the old ledger lacks stays pending, and the service publishes it after uniting.
 func (u Uniting) Settle(ctx context.Context) error {
-	settlePage := func(state *mirror.State, entries []*entry) error { return u.markPublished(ctx, state, entries) }
+	settlePage := func(state *mirror.State, rows []certRow) error { return u.markPublished(ctx, state, rows) }
 	if err := u.s.journal.eachPage(ctx, u.s.cfg.Mirror, settlePage, `state = $2`, string(stateSigned)); err != nil {
 		return err
 	}
@@ -57,22 +57,20 @@ func (u Uniting) Settle(ctx context.Context) error {
 }
 
 // markPublished records which of some signed certificates the old ledger has.
-func (u Uniting) markPublished(ctx context.Context, state *mirror.State, entries []*entry) error {
-	var published []*entry
-	for _, e := range entries {
-		c, err := state.Lookup(ledger.Sum(e.der))
+func (u Uniting) markPublished(ctx context.Context, state *mirror.State, rows []certRow) error {
+	var published []decision
+	for _, row := range rows {
+		c, err := state.Lookup(ledger.Sum(row.der))
 		if err != nil {
 			return err
 		}
 		if c == nil {
 			continue
 		}
-		e.next = statePublished
-		e.logIndex = c.Index
-		e.recheck = true
-		published = append(published, e)
+		published = append(published, decision{id: row.id, state: statePublished, logIndex: c.Index, recheck: true})
 	}
-	return u.s.journal.advance(ctx, published, stateSigned, u.s.cfg.Now())
+	_, err := u.s.journal.decideAll(ctx, published, stateSigned, u.s.cfg.Now())
+	return err
 }
 
 // Copy publishes the valid certificates at the destination, which has the devices, the CAs and the old ledger's
@@ -92,8 +90,8 @@ func (u Uniting) Copy(ctx context.Context, to Publisher, next *mirror.Mirror, le
 	if err := u.restrictMissing(ctx, next, u.revokedInBulk); err != nil {
 		return err
 	}
-	copyPage := func(state *mirror.State, entries []*entry) error {
-		valid, err := u.keepRevoked(ctx, state, entries)
+	copyPage := func(state *mirror.State, rows []certRow) error {
+		valid, err := u.keepRevoked(ctx, state, rows)
 		if err != nil {
 			return err
 		}
@@ -170,44 +168,48 @@ func deviceUnder(owner ledger.OrgID, id ledger.Hash, d *client.Device) ledger.Ha
 
 // A candidate is a certificate that the old ledger has as good or suspended.
 type candidate struct {
-	*entry
-	old *mirror.Certificate
+	certRow
+	cert *x509.Certificate
+	old  *mirror.Certificate
 
-	keyThere ledger.Hash    // names its device at the destination; zero without a device
-	outcome  client.Outcome // of its publication there
+	evidence  []byte         // of its request
+	deviceKey ledger.Hash    // named its device on the old ledger
+	keyThere  ledger.Hash    // names its device at the destination; zero without a device
+	outcome   client.Outcome // of its publication there
 }
 
-// keepRevoked stores the revocations among some entries, with the old ledger's dates and reasons. It returns the
+// keepRevoked stores the revocations among some rows, with the old ledger's dates and reasons. It returns the
 // certificates that are neither revoked nor expired.
-func (u Uniting) keepRevoked(ctx context.Context, state *mirror.State, entries []*entry) ([]*candidate, error) {
+func (u Uniting) keepRevoked(ctx context.Context, state *mirror.State, rows []certRow) ([]*candidate, error) {
 	var valid, revoked []*candidate
-	var scheduled []*entry
+	var scheduled []certRow
 	now := u.s.cfg.Now()
-	for _, e := range entries {
-		old, err := state.Lookup(ledger.Sum(e.der))
+	for _, row := range rows {
+		old, err := state.Lookup(ledger.Sum(row.der))
 		if err != nil {
-			return nil, fmt.Errorf("looking up the certificate of request %s: %w", e.id, err)
+			return nil, fmt.Errorf("looking up the certificate of request %s: %w", row.id, err)
 		}
-		if e.cert, err = x509.ParseCertificate(e.der); err != nil {
-			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+		cert, err := parseStored(row.id, row.der)
+		if err != nil {
+			return nil, err
 		}
 		switch {
 		case old != nil && old.Status == ledger.Revoked:
-			revoked = append(revoked, &candidate{entry: e, old: old})
-		case e.revoked || e.revokeFor != 0:
-			scheduled = append(scheduled, e)
+			revoked = append(revoked, &candidate{certRow: row, cert: cert, old: old})
+		case row.revoked || row.revokeFor != 0:
+			scheduled = append(scheduled, row)
 		case old != nil && now.Before(old.NotAfter):
-			valid = append(valid, &candidate{entry: e, old: old})
+			valid = append(valid, &candidate{certRow: row, cert: cert, old: old})
 		}
 	}
 	if len(scheduled) > 0 { // An interrupted run may have published one of them.
-		if _, err := u.s.revoke(ctx, scheduled); err != nil {
+		if _, err := u.s.revokeScheduled(ctx, scheduled); err != nil {
 			return nil, err
 		}
 	}
 	err := u.s.journal.write(ctx, func(t *store.Tx) {
 		for _, c := range revoked {
-			u.s.local.list(t, c.entry, c.old.Reason, c.old.Since)
+			u.s.local.list(t, c.cert, c.issuer, c.old.Reason, c.old.Since)
 			setRevoked(t, `id = $1`, c.id)
 		}
 	})
@@ -220,6 +222,11 @@ func (u Uniting) publishThere(ctx context.Context, to Publisher, all []*candidat
 	ids := make([]ledger.Hash, len(all))
 	for i, c := range all {
 		ids[i] = c.device
+		row := u.s.journal.reads.QueryRowContext(ctx, `SELECT evidence, device_key FROM enroll_requests WHERE id = $1`,
+			c.id)
+		if err := row.Scan(&c.evidence, (*hashColumn)(&c.deviceKey)); err != nil {
+			return unavailable(err)
+		}
 	}
 	devices, err := u.s.cfg.Ledger.Devices(ctx, ids)
 	if err != nil {
@@ -340,14 +347,14 @@ func (u Uniting) recordOutcome(t *store.Tx, c *candidate) {
 		}
 	case o.Code == reason.KeyBlocklisted:
 		why = "the new ledger has its key as compromised, so the service has revoked it"
-		u.s.local.list(t, c.entry, reasonKeyCompromise, u.s.cfg.Now())
+		u.s.local.list(t, c.cert, c.issuer, reasonKeyCompromise, u.s.cfg.Now())
 		setRevoked(t, `id = $1`, c.id)
 	case c.old.Status == ledger.Suspended:
 		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
-		u.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
+		u.s.local.list(t, c.cert, c.issuer, ledger.CertificateHold, c.old.Since)
 	case concernsDevice(o.Code): // The device can still enrol anew.
 		why = "its device is not good and activated on the new ledger, so the service has suspended it"
-		u.s.local.list(t, c.entry, ledger.CertificateHold, u.s.cfg.Now())
+		u.s.local.list(t, c.cert, c.issuer, ledger.CertificateHold, u.s.cfg.Now())
 	default:
 		why = fmt.Sprintf("the new ledger refuses it (%s); it stays valid in CRLs and OCSP", o.Code)
 	}
@@ -420,19 +427,19 @@ func forgetUniting(t *store.Tx) {
 
 // revokeThere revokes certificates at the destination, whether it has them or not. A frozen service calls it at any
 // step. The advance status comes first, because it binds a publication that is on its way.
-func (u Uniting) revokeThere(ctx context.Context, entries []*entry) error {
+func (u Uniting) revokeThere(ctx context.Context, revocations []revocation) error {
 	to := u.s.cfg.Destination
 	if len(to.Admins) == 0 {
 		return errNoAdmins
 	}
-	bodies := make([][]byte, len(entries))
-	for i, e := range entries {
+	bodies := make([][]byte, len(revocations))
+	for i, r := range revocations {
 		bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
 			Owner:  to.Operator,
 			Action: ledger.Revoke,
 			Scope:  ledger.ScopeCertificate,
-			Target: ledger.Sum(e.cert.RawTBSCertificate),
-			Reason: e.revokeFor,
+			Target: ledger.Sum(r.cert.RawTBSCertificate),
+			Reason: r.reason,
 		})
 	}
 	inAdvance, err := to.Ledger.Operate(ctx, bodies, ledger.EachAlone, u.s.cfg.Now(), to.Admins...)
@@ -442,11 +449,11 @@ func (u Uniting) revokeThere(ctx context.Context, entries []*entry) error {
 
 	// A certificate that the destination has already needs an ordinary revocation.
 	var changes []client.StatusChange
-	for i, e := range entries {
-		found, err := to.Ledger.Find(ctx, e.der)
+	for i, r := range revocations {
+		found, err := to.Ledger.Find(ctx, r.cert.Raw)
 		if errors.Is(err, ledger.ErrNotFound) {
 			if code := inAdvance.Verdicts[i].Code; !isRevoked(code) {
-				return reason.New(code, "the new ledger refused to revoke certificate %x", e.cert.SerialNumber)
+				return reason.New(code, "the new ledger refused to revoke certificate %x", r.cert.SerialNumber)
 			}
 			continue
 		}
@@ -456,9 +463,9 @@ func (u Uniting) revokeThere(ctx context.Context, entries []*entry) error {
 		changes = append(changes, client.StatusChange{Of: found.LogIndex, StatusChange: ledger.StatusChange{
 			Action:   ledger.Revoke,
 			Scope:    ledger.ScopeCertificate,
-			Target:   e.key,
+			Target:   ledger.Sum(r.cert.RawSubjectPublicKeyInfo),
 			LogIndex: &found.LogIndex,
-			Reason:   e.revokeFor,
+			Reason:   r.reason,
 		}})
 	}
 	if len(changes) == 0 {
