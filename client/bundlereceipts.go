@@ -89,8 +89,11 @@ func deriveReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]b
 			return nil
 		}
 		_, args, err := ledger.ParseBody(e.Op.Body)
+		if err != nil {
+			return nil
+		}
 		p := ledger.PublicationOf(args)
-		if err != nil || p == nil || !bytes.Equal(p.Certificate, ders[i]) {
+		if p == nil || !bytes.Equal(p.Certificate, ders[i]) {
 			return nil
 		}
 		out[i] = &Found{

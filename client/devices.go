@@ -240,7 +240,10 @@ func fetchDevices(ctx context.Context, c *Client, ids []ledger.Hash) ([]*Device,
 			return nil, err
 		}
 		second, err := fetchDevices(ctx, c, ids[len(ids)/2:])
-		return append(first, second...), err
+		if err != nil {
+			return nil, err
+		}
+		return append(first, second...), nil
 	}
 	if err != nil {
 		return nil, translate(err)

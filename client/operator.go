@@ -204,7 +204,10 @@ func (o *Operator) issueInHalves(ctx context.Context, items []Issuance, refusal 
 		return nil, err
 	}
 	second, err := o.issue(ctx, items[len(items)/2:])
-	return append(first, second...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(first, second...), nil
 }
 
 // transact signs and submits operations that succeed or fail one by one, and returns the verified verdicts.

@@ -20,11 +20,14 @@ func (c *Client) PeerAddresses(ctx context.Context) (map[string]string, error) {
 		return nil, err
 	}
 	list, err := c.Nodes().Announcements(ctx, set, nil)
+	if err != nil {
+		return nil, err
+	}
 	addresses := map[string]string{}
 	for _, a := range list {
 		addresses[a.Member] = a.Address
 	}
-	return addresses, err
+	return addresses, nil
 }
 
 // Announcements returns the newest announcement of each member of set, sorted by member. Each is verified: the member
@@ -79,9 +82,12 @@ func newestAnnouncements(
 // verifies nothing, so it only says when [Nodes.Announcements] is worth calling.
 func (ns Nodes) Changed(ctx context.Context, known []ledger.Announcement) bool {
 	peers, err := ns.c.fetchPeers(ctx)
+	if err != nil {
+		return false
+	}
 	reported := slices.DeleteFunc(peers.Announcements, func(a wire.Announcement) bool { return a.URL == "" })
 	known = slices.DeleteFunc(slices.Clone(known), func(a ledger.Announcement) bool { return a.URL == "" })
-	return err == nil && !slices.EqualFunc(reported, known, func(a wire.Announcement, b ledger.Announcement) bool {
+	return !slices.EqualFunc(reported, known, func(a wire.Announcement, b ledger.Announcement) bool {
 		return a.URL == b.URL
 	})
 }

@@ -42,7 +42,10 @@ func (ms Members) addHandovers(ctx context.Context, base *verify.Trust, way *led
 		receipt, err := ms.c.transport.ask(ctx, request{
 			method: http.MethodGet,
 			path:   ms.c.transport.v1("/handovers/%d", number),
-			check:  func(raw []byte) error { _, err := tlog.ParseProof(raw); return err },
+			check: func(raw []byte) error {
+				_, err := tlog.ParseProof(raw)
+				return err
+			},
 		})
 		if err != nil {
 			return translate(err)

@@ -335,7 +335,7 @@ func testVendorJoinsLater(f *fixture) {
 	testkit.Check(f.t, err)
 	registered, err := f.net.Client.Registry().Key(ctx, line.KeyID())
 	testkit.Check(f.t, err)
-	signer, _, err := input.SignerOf(root.key, nil)
+	signer, _, err := input.SignerOf(root.key)
 	testkit.Check(f.t, err)
 	proof, err := signer.SignCOSE(ledger.CAMessage(registered.Owner, root.Raw))
 	testkit.Check(f.t, err)

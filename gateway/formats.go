@@ -41,10 +41,13 @@ type certificateBuffer [2048]byte
 func hashBase64(text []byte, keep *[]byte) (ledger.Hash, bool) {
 	var buffer certificateBuffer
 	der, err := base64.StdEncoding.AppendDecode(buffer[:0], text) // The decoder skips line breaks.
+	if err != nil {
+		return ledger.Hash{}, false
+	}
 	if keep != nil {
 		*keep = append([]byte{}, der...)
 	}
-	return ledger.Sum(der), err == nil && len(der) > 0
+	return ledger.Sum(der), len(der) > 0
 }
 
 // unescape appends a percent-encoded text, decoded. It returns nil if the text is malformed.

@@ -239,7 +239,10 @@ func (h *MemberHistory) Add(m *MemberSet) {
 }
 
 // Has reports whether the key with this id ever belonged to a member.
-func (h *MemberHistory) Has(key Hash) bool { _, ok := h.keys[key]; return ok }
+func (h *MemberHistory) Has(key Hash) bool {
+	_, ok := h.keys[key]
+	return ok
+}
 
 // CheckNoReuse checks that next, the successor of m, reuses no number, name or key of another member. A member also
 // must not reuse a key that it has replaced.

@@ -170,7 +170,10 @@ type CertifiedBy struct {
 func (c *QuorumCertificate) Among(sets ...*MemberSet) *QuorumCertificate {
 	out := *c
 	out.Votes = slices.DeleteFunc(slices.Clone(c.Votes), func(v CertifiedBy) bool {
-		return !slices.ContainsFunc(sets, func(s *MemberSet) bool { m, _ := s.ByBlockKey(v.Key); return m != nil })
+		return !slices.ContainsFunc(sets, func(s *MemberSet) bool {
+			m, _ := s.ByBlockKey(v.Key)
+			return m != nil
+		})
 	})
 	return &out
 }

@@ -60,8 +60,14 @@ func (c *Consortium) Keys(org, file string) ([]ledger.Signer, error) {
 // Ledger implements World. The Ledger is a *Remote.
 func (c *Consortium) Ledger(org string) (Ledger, crypto.Signer, error) {
 	key, err := OpenKey(filepath.Join(c.Dir, "orgs", org, "service.key"))
-	signer, _, err := input.SignerOf(key, err)
-	return &Remote{Caller: client.Caller{Client: c.Client, Signer: signer}, Now: c.Now}, key, err
+	if err != nil {
+		return nil, nil, input.Usage(err)
+	}
+	signer, _, err := input.SignerOf(key)
+	if err != nil {
+		return nil, nil, err
+	}
+	return &Remote{Caller: client.Caller{Client: c.Client, Signer: signer}, Now: c.Now}, key, nil
 }
 
 // Deploy implements World.

@@ -126,7 +126,10 @@ func (s *Stage) KeyID(key crypto.Signer) []byte {
 // KeyID returns the id by which the ledger knows a key.
 func KeyID(key crypto.Signer) (ledger.Hash, error) {
 	spki, err := ca.SPKI(key.Public())
-	return ledger.Sum(spki), err
+	if err != nil {
+		return ledger.Hash{}, err
+	}
+	return ledger.Sum(spki), nil
 }
 
 // Devices returns n new devices that an operator holds and has activated.

@@ -79,7 +79,10 @@ func Filter(h http.Header, body []byte, home []Network, linked func(Slice) bool)
 		return body, nil
 	}
 	pruned, err := json.Marshal(value)
-	return bytes.Replace(body, document, pruned, 1), err
+	if err != nil {
+		return nil, err
+	}
+	return bytes.Replace(body, document, pruned, 1), nil
 }
 
 type filter struct {

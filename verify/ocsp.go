@@ -258,11 +258,20 @@ func (a *certIDFields) matches(id cryptobyte.String) bool {
 	var sum func([]byte) []byte
 	switch string(oid) {
 	case oidSHA1:
-		sum = func(b []byte) []byte { h := sha1.Sum(b); return h[:] }
+		sum = func(b []byte) []byte {
+			h := sha1.Sum(b)
+			return h[:]
+		}
 	case oidSHA256:
-		sum = func(b []byte) []byte { h := sha256.Sum256(b); return h[:] }
+		sum = func(b []byte) []byte {
+			h := sha256.Sum256(b)
+			return h[:]
+		}
 	case oidSHA384:
-		sum = func(b []byte) []byte { h := sha512.Sum384(b); return h[:] }
+		sum = func(b []byte) []byte {
+			h := sha512.Sum384(b)
+			return h[:]
+		}
 	default:
 		return false
 	}

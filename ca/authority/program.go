@@ -214,8 +214,11 @@ func functions(now func() time.Time) template.FuncMap {
 			}
 			return fmt.Sprintf(format, args...), nil
 		},
-		"fail":   func(message string) (string, error) { return "", refusal(message) },
-		"hasKey": func(m map[string]string, key string) bool { _, ok := m[key]; return ok },
+		"fail": func(message string) (string, error) { return "", refusal(message) },
+		"hasKey": func(m map[string]string, key string) bool {
+			_, ok := m[key]
+			return ok
+		},
 		"typeIs": func(name string, v any) bool {
 			key, ok := v.(keyData)
 			return ok && key.goType == name || !ok && fmt.Sprintf("%T", v) == name
@@ -224,7 +227,10 @@ func functions(now func() time.Time) template.FuncMap {
 		"formatTime": moment.String,
 		"dateModify": func(by string, m moment) (moment, error) {
 			d, err := time.ParseDuration(by)
-			return moment{m.at.Add(d)}, err
+			if err != nil {
+				return moment{}, err
+			}
+			return moment{m.at.Add(d)}, nil
 		},
 	}
 	library := x509util.GetFuncMap()

@@ -82,7 +82,10 @@ func TryRequest(csr *x509.CertificateRequest, parents []*x509.Certificate, now t
 		return nil, err
 	}
 	cert, err := signer.SignRequest(csr, now, IssuerValidity)
-	return append([]*x509.Certificate{cert, signer.Certificate}, parents[1:]...), err
+	if err != nil {
+		return nil, err
+	}
+	return append([]*x509.Certificate{cert, signer.Certificate}, parents[1:]...), nil
 }
 
 // A Successor is a new root with all that the service needs to use it.

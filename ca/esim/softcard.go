@@ -225,7 +225,10 @@ func (c *softCard) publicKey(id []byte) ([]byte, error) {
 		return nil, err
 	}
 	point, err := key.PublicKey.Bytes()
-	return tlv(tagPublicKey, tlv(tagECCKey, tlv(tagPoint, point...)...)...), err
+	if err != nil {
+		return nil, err
+	}
+	return tlv(tagPublicKey, tlv(tagECCKey, tlv(tagPoint, point...)...)...), nil
 }
 
 func (c *softCard) generate(id []byte) ([]byte, error) {
@@ -245,5 +248,8 @@ func (c *softCard) generate(id []byte) ([]byte, error) {
 	}
 	c.keys = keys
 	public, err := c.publicKey(id)
-	return slices.Concat(tlv(tagPrivateKeyID, id...), tlv(tagPublicKeyID, id...), public), err
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(tlv(tagPrivateKeyID, id...), tlv(tagPublicKeyID, id...), public), nil
 }

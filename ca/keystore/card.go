@@ -31,7 +31,10 @@ func (k cardKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) (
 
 func openCard(name string) (crypto.Signer, error) {
 	key, err := esim.Open(name)
-	return newExternalKey(name, cardKey{key}, cardError(err))
+	if err != nil {
+		return nil, tokenError(name, cardError(err))
+	}
+	return newExternalKey(name, cardKey{key}), nil
 }
 
 func createOnCard(name string, kind profile.KeyKind) (crypto.Signer, error) {
@@ -39,10 +42,13 @@ func createOnCard(name string, kind profile.KeyKind) (crypto.Signer, error) {
 		return nil, tokenError(name, fmt.Errorf("%w: a card keeps only P-256 keys", errors.ErrUnsupported))
 	}
 	key, generated, err := esim.OpenOrGenerate(name)
-	if err == nil && !generated {
+	if err != nil {
+		return nil, tokenError(name, cardError(err))
+	}
+	if !generated {
 		return nil, tokenError(name, fs.ErrExist)
 	}
-	return newExternalKey(name, cardKey{key}, cardError(err))
+	return newExternalKey(name, cardKey{key}), nil
 }
 
 func cardError(err error) error {

@@ -45,11 +45,8 @@ type check struct {
 	err   error // set before done is closed
 }
 
-func newExternalKey(name string, key crypto.Signer, err error) (crypto.Signer, error) {
-	if err != nil {
-		return nil, tokenError(name, err)
-	}
-	return &externalKey{name: name, key: key, calls: make(chan struct{}, maxCalls)}, nil
+func newExternalKey(name string, key crypto.Signer) crypto.Signer {
+	return &externalKey{name: name, key: key, calls: make(chan struct{}, maxCalls)}
 }
 
 // Public implements crypto.Signer.

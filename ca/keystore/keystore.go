@@ -93,10 +93,16 @@ func Open(name string) (crypto.Signer, error) {
 	switch scheme(name) {
 	case "pkcs11":
 		key, err := openPKCS11(name)
-		return newExternalKey(name, key, err)
+		if err != nil {
+			return nil, tokenError(name, err)
+		}
+		return newExternalKey(name, key), nil
 	case agentScheme:
 		key, err := openAgent(name)
-		return newExternalKey(name, key, err)
+		if err != nil {
+			return nil, tokenError(name, err)
+		}
+		return newExternalKey(name, key), nil
 	}
 	path, err := filePath(name)
 	if err != nil {

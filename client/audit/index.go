@@ -69,10 +69,10 @@ func (x *index) walk(from, to []byte, matching int) iter.Seq2[record.Record, err
 		}
 		defer it.Close()
 		for ok := it.First(); ok; ok = it.Next() {
-			v, err := it.ValueAndErr()
 			if k := it.Key(); len(k) < 1+matching || string(k[:1+matching]) != string(from[:1+matching]) {
 				break
 			}
+			v, err := it.ValueAndErr()
 			if !yield(record.Record{Key: append([]byte{}, it.Key()[1:]...), Value: append([]byte{}, v...)}, err) {
 				return
 			}

@@ -94,14 +94,15 @@ func ReadSigners(paths []string) (out []ledger.Signer, err error) {
 
 // ReadSigner opens the key that a file path or a KMS URI names, and returns it with its SubjectPublicKeyInfo.
 func ReadSigner(name string) (ledger.Signer, []byte, error) {
-	return SignerOf(keystore.Open(name))
-}
-
-// SignerOf converts the result of opening a key to a ledger signer and its SubjectPublicKeyInfo.
-func SignerOf(key crypto.Signer, err error) (ledger.Signer, []byte, error) {
+	key, err := keystore.Open(name)
 	if err != nil {
 		return nil, nil, Usage(err)
 	}
+	return SignerOf(key)
+}
+
+// SignerOf returns a key as a ledger signer, with its SubjectPublicKeyInfo. An unsupported key is a usage error.
+func SignerOf(key crypto.Signer) (ledger.Signer, []byte, error) {
 	spki, err := ca.SPKI(key.Public())
 	if err != nil {
 		return nil, nil, Usage(err)

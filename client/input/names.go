@@ -131,7 +131,10 @@ func HashOf(path string) (*ledger.Hash, error) {
 		return nil, nil
 	}
 	data, err := ReadSmall(path, 64<<20)
-	return new(ledger.Sum(data)), err
+	if err != nil {
+		return nil, err
+	}
+	return new(ledger.Sum(data)), nil
 }
 
 // KeyNamed returns the id of a key. s is the id in hex or the path of a public key file.
@@ -140,7 +143,10 @@ func KeyNamed(s string) (ledger.Hash, error) {
 		return id, nil
 	}
 	spki, err := ReadPublic(s)
-	return ledger.Sum(spki), err
+	if err != nil {
+		return ledger.Hash{}, err
+	}
+	return ledger.Sum(spki), nil
 }
 
 // CANamed returns the id of a CA's key. s is the id in hex or the path of the CA's certificate.

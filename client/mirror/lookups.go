@@ -189,7 +189,11 @@ func (l *Light) await(ctx context.Context, p *Peer, connected bool) *watched {
 func (l *Light) runLookups(ctx context.Context) {
 	var batches sync.WaitGroup
 	defer batches.Wait()
-	context.AfterFunc(ctx, func() { l.mu.Lock(); l.queued.Signal(); l.mu.Unlock() })
+	context.AfterFunc(ctx, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.queued.Signal()
+	})
 	for running := make(chan struct{}, runningBatches); ctx.Err() == nil; sleep(ctx, batchPause) {
 		running <- struct{}{}
 		l.mu.Lock()
@@ -238,7 +242,8 @@ func (l *Light) askEveryNode(ctx context.Context, k *knowledge, batch []*lookup)
 		requests.Go(func() { answers <- askDevices(ctx, node, ids, size, opinionTimeout) })
 	}
 	for i := 0; i < len(nodes) && len(batch) > 0; i++ {
-		if failure := l.addDevices(ctx, k, batch, <-answers); i == 0 || failure == nil {
+		failure := l.addDevices(ctx, k, batch, <-answers)
+		if i == 0 || failure == nil {
 			err = failure
 		}
 		batch = l.finish(batch, nil, false)
@@ -296,6 +301,9 @@ func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lo
 	}
 	// An absence is never final here, so its age does not matter.
 	results, err := l.cfg.Client.LookupAgain(ctx, ders, func(*verify.Epoch) error { return nil })
+	if err != nil {
+		return err
+	}
 	records := make([]*certificateRecord, len(batch))
 	owners := []ledger.OrgID{}
 	for i, r := range results {
@@ -305,9 +313,6 @@ func (l *Light) fetchCertificates(ctx context.Context, k *knowledge, batch []*lo
 		} else if !r.Unknown() {
 			batch[i].result.err = r.Err
 		}
-	}
-	if err != nil {
-		return err
 	}
 	if err := l.fetchNames(ctx, k, owners); err != nil {
 		return err

@@ -207,7 +207,10 @@ func (m *Mirror) AsOf() time.Time {
 
 // Size returns the number of log entries that the mirror covers.
 func (m *Mirror) Size() (size uint64) {
-	_ = m.Read(func(s *State) error { size = s.Size; return nil }) // It fails only after Close.
+	_ = m.Read(func(s *State) error { // It fails only after Close.
+		size = s.Size
+		return nil
+	})
 	return size
 }
 
@@ -310,7 +313,10 @@ func (s sink) Position(context.Context) (tlog.Checkpoint, error) {
 		s.m.show()
 		return nil
 	})
-	return tlog.Checkpoint{Origin: s.m.at.Origin, Size: s.m.at.Size, Root: s.m.at.Root}, err
+	if err != nil {
+		return tlog.Checkpoint{}, err
+	}
+	return tlog.Checkpoint{Origin: s.m.at.Origin, Size: s.m.at.Size, Root: s.m.at.Root}, nil
 }
 
 func (s sink) Apply(ctx context.Context, b *follow.Batch) error {

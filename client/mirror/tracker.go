@@ -52,7 +52,8 @@ func (t *Tracker) State() (*crl.State, error) {
 	return new(t.state), nil
 }
 
-// Lists reports whether the newest state has a published certificate with the serial number.
+// Lists reports whether the newest state has a published certificate with the serial number. After an error, the
+// result comes from what the tracker has read so far.
 func (t *Tracker) Lists(serial *big.Int) (bool, error) {
 	_, err := t.State()
 	t.mu.Lock()

@@ -261,8 +261,11 @@ func (t *trial) refused(
 		a.body = &p
 		if p.CA != nil {
 			by, err := t.findEndorser(ctx, signers, code)
+			if err != nil {
+				return a, err
+			}
 			a.by = endorser{ca: *p.CA, noPossession: by.line != ledger.Hash{}}
-			return a, err
+			return a, nil
 		}
 	}
 	if len(signers) > 1 && !byRule(code) && a.body == nil {

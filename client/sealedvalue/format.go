@@ -89,7 +89,10 @@ func (e *envelope) wrap(secret, public []byte) ([]byte, error) {
 		return nil, err
 	}
 	wrapped, err := sealer.Seal(secret, nil)
-	return append(enc, wrapped...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(enc, wrapped...), nil
 }
 
 // encrypt returns the ciphertext: the secret's check value, a copy of the secret for each recipient, and the content.

@@ -55,6 +55,7 @@ func (r remote) Call(ctx context.Context, command string, arguments ...map[strin
 		}
 	}
 	results, err := r.caller.CallMany(ctx, calls)
+	// After an error, results has the calls before it. A refusal among them is the first failure.
 	for _, result := range results {
 		if result.Err() != nil {
 			return result.Err()

@@ -42,11 +42,11 @@ func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
 					id.Value)
 			}
 		case strings.EqualFold(id.Type, identifierNF):
-			id.Value, err = normalizeUUID(id.Value)
-			id.Type = identifierNF
 			if slices.ContainsFunc(out, func(other identifier) bool { return other.Type == identifierNF }) {
-				err = malformed("an order can have only one %s", identifierNF)
+				return nil, malformed("an order can have only one %s", identifierNF)
 			}
+			id.Type = identifierNF
+			id.Value, err = normalizeUUID(id.Value)
 		default:
 			err = newProblem(http.StatusBadRequest, "unsupportedIdentifier", reason.RequestUnsupported,
 				"an identifier must have the type %s, %s or %s, not %q",

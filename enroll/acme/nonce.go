@@ -97,10 +97,13 @@ func (s *Server) newNonce() string {
 
 // checkNonce checks everything but whether a nonce has been used.
 func (s *Server) checkNonce(text string) (nonce, error) {
+	const unknown = "the request has no current nonce from this service; repeat it with the new one"
 	raw, err := decode(text)
+	if err != nil || len(raw) != nonceBodySize+nonceMACSize {
+		return nonce{}, refuse(reason.RequestReplayed, unknown)
+	}
 	for _, key := range s.nonces.both() {
-		if err != nil || len(raw) != nonceBodySize+nonceMACSize ||
-			!hmac.Equal(raw[nonceBodySize:], macOf(key.secret, raw[:nonceBodySize])) {
+		if !hmac.Equal(raw[nonceBodySize:], macOf(key.secret, raw[:nonceBodySize])) {
 			continue
 		}
 		created := time.UnixMilli(int64(binary.BigEndian.Uint64(raw)))
@@ -109,7 +112,7 @@ func (s *Server) checkNonce(text string) (nonce, error) {
 		}
 		return nonce{key, raw[:nonceBodySize]}, nil
 	}
-	return nonce{}, refuse(reason.RequestReplayed, "the request has no current nonce from this service; repeat it with the new one")
+	return nonce{}, refuse(reason.RequestReplayed, unknown)
 }
 
 // useNonce accepts a request's nonce once.

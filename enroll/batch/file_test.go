@@ -27,7 +27,7 @@ import (
 func newKey() crypto.Signer { return testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)) }
 
 func signedBy(key crypto.Signer) WriterConfig {
-	signer, spki, err := input.SignerOf(key, nil)
+	signer, spki, err := input.SignerOf(key)
 	return WriterConfig{Organisation: "acme-cells", LineKey: testkit.Must(signer, err), SPKI: spki}
 }
 

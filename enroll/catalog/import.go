@@ -58,10 +58,13 @@ func Import(ctx context.Context, to Importer, rows iter.Seq2[Row, error], opts I
 	size := 0
 	send := func() (bool, error) {
 		progress, err := to.Advance(ctx, part)
+		if err != nil {
+			return false, err
+		}
 		part.Import = progress.Import
 		part.Rows = nil
 		size = 0
-		return progress.Done, err
+		return progress.Done, nil
 	}
 	for row, err := range rows {
 		if err != nil {

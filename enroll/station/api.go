@@ -137,7 +137,10 @@ func (s *Station) show(ctx context.Context, in Device) (Record, error) {
 		r.Receipt = string(found.Proof)
 		return nil
 	})
-	return r.record(), err
+	if err != nil {
+		return Record{}, err
+	}
+	return r.record(), nil
 }
 
 // A Search selects certificates. An empty field matches all.
@@ -186,7 +189,10 @@ func (s *Station) release(ctx context.Context, in Device) (Record, error) {
 		return Record{}, err
 	}
 	r, err := s.find(ctx, in)
-	return r.record(), err
+	if err != nil {
+		return Record{}, err
+	}
+	return r.record(), nil
 }
 
 // remove frees a serial, and returns its last record. A repeated key stays blocked.

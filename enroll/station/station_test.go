@@ -108,7 +108,7 @@ func (f *factory) newCAWithSubject(name string, subject []byte) ledger.CA {
 	}
 	der := testkit.Must(x509.CreateCertificate(rand.Reader, t, t, key.Public(), key))
 	testkit.Must(0, ca.WriteCertificate(f.cfg.CA, der))
-	signer, _, _ := input.SignerOf(key, nil)
+	signer, _, _ := input.SignerOf(key)
 	line := f.registration()
 	return ledger.CA{Owner: line.Owner, Certificate: der, Alg: signer.Alg(), Coverage: line.Coverage,
 		Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, der)))}
@@ -118,7 +118,7 @@ func (f *factory) newCAWithSubject(name string, subject []byte) ledger.CA {
 func (f *factory) newLineKey(name string, quota uint64) {
 	line := f.registration()
 	f.cfg.LineKey = f.cfg.Path(name + ".key")
-	signer, spki, _ := input.SignerOf(keystore.Create(f.cfg.LineKey, profile.P256))
+	signer, spki, _ := input.SignerOf(testkit.Must(keystore.Create(f.cfg.LineKey, profile.P256)))
 	line.SPKI, line.Alg, line.QuotaDay, line.Expires = spki, signer.Alg(), quota,
 		ledger.MillisOf(f.now().AddDate(1, 0, 0))
 	line.Possession = testkit.Must(signer.SignCOSE(ledger.PossessionMessage(line.Owner, spki)))

@@ -34,8 +34,11 @@ func FieldsFromJSON(data []byte, fields []Field) (map[string]any, error) {
 		data = []byte("{}")
 	}
 	v, err := ValueFromJSON(data, Type{Kind: "record", Fields: fields})
+	if err != nil {
+		return nil, err
+	}
 	record, _ := v.(map[string]any)
-	return record, err
+	return record, nil
 }
 
 // ParseWords converts words of the form name=value, from a command line or a URL's query, to a record with these

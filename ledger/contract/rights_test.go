@@ -34,7 +34,7 @@ func operate(t *testing.T, n *devnettest.Net, op ledger.Op, arguments any, keys 
 func newServiceKey(t *testing.T, n *devnettest.Net, calls ...ledger.CallRight) (crypto.Signer, *client.Caller) {
 	t.Helper()
 	key, admins := devnettest.NewKey(t), n.AdminKeys(t, "op-one")
-	signer, spki, err := input.SignerOf(key, nil)
+	signer, spki, err := input.SignerOf(key)
 	testkit.Check(t, err)
 	l := ledger.LineKey{SPKI: spki, Alg: signer.Alg(), Rights: ledger.RightCall | ledger.RightAppoint, Calls: calls}
 	l.Owner, _, err = n.Client.Registry().KeyOwner(t.Context(), admins[0].KeyID())
@@ -262,7 +262,7 @@ func TestExpiredDeviceCannotSign(t *testing.T) {
 func TestSender(t *testing.T) {
 	t.Parallel()
 	n := devnettest.Start(t, 1)
-	device, _, err := input.SignerOf(n.Publish(t, "ACME-1").Key, nil)
+	device, _, err := input.SignerOf(n.Publish(t, "ACME-1").Key)
 	testkit.Check(t, err)
 	line, admin := n.Signer(t, "acme-cells", "line.key"), n.AdminKeys(t, "acme-cells")[0]
 	want, _, err := n.Client.Registry().KeyOwner(t.Context(), line.KeyID())

@@ -254,10 +254,13 @@ func itemOf(tx *ledger.Parsed, raw []byte) order.Item {
 // the organisation that endorses it, so that a vendor gains nothing from the keys of devices that it has sold.
 func senderOf(s *state.State, tx *ledger.Parsed, now ledger.Millis, facts state.Facts) (order.Sender, error) {
 	a, err := s.Sender(tx, now, facts)
+	if err != nil {
+		return order.Sender{}, err
+	}
 	org := a.Org
 	if a.Keys == state.DeviceKeys {
 		org = a.Vendor
 	}
 	return order.Sender{Org: string(org[:]), Account: string(a.Org[:]) + string(a.Keys),
-		Key: string(tx.Tx.Signers[0][:]), Device: a.Keys == state.DeviceKeys}, err
+		Key: string(tx.Tx.Signers[0][:]), Device: a.Keys == state.DeviceKeys}, nil
 }

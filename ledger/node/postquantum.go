@@ -179,5 +179,8 @@ func (q *postQuantum) checkFinal(
 	}
 	// An attacker who can forge Ed25519 chooses the attested time, so the log itself must limit it too.
 	next, err := v.BlockWith(cp.Size)
-	return set, min(at, attested.Time, uint64(next.Time.Time().Add(supersededAfter).Unix())), err
+	if err != nil {
+		return nil, 0, err
+	}
+	return set, min(at, attested.Time, uint64(next.Time.Time().Add(supersededAfter).Unix())), nil
 }

@@ -230,10 +230,14 @@ func (r *recall) fetchOwnCosignature(ctx context.Context, peer string) (*commit.
 	if len(msg.Notes) == 0 {
 		return nil, nil
 	}
+	const notOurs = "the peer's response is not a cosignature on this log"
 	cp, sigs, err := tlog.ParseNote(msg.Notes[0])
+	if err != nil {
+		return nil, errors.Join(errors.New(notOurs), err)
+	}
 	log, ours := r.roster.members().LogOf(cp.Origin)
-	if err != nil || len(sigs) != 1 || !ours {
-		return nil, errors.Join(errors.New("the peer's response is not a cosignature on this log"), err)
+	if len(sigs) != 1 || !ours {
+		return nil, errors.New(notOurs)
 	}
 	for _, key := range r.keys {
 		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); ok {

@@ -168,17 +168,23 @@ func (m *messageReader) field() error {
 		return invalidMessage("a message with %#x for a name", c)
 	}
 	err = m.take(int(c & maxName))
+	if err != nil {
+		return err
+	}
 	m.name = string(m.head[1:])
-	return err
+	return nil
 }
 
 // entries reads the header of the Entries array.
 func (m *messageReader) entries() error {
 	c, err := m.number(1)
+	if err != nil {
+		return err
+	}
 	n := c & 0x0f
 	switch {
-	case err != nil || c == msgpackNil:
-		return err
+	case c == msgpackNil:
+		return nil
 	case c == 0xdc:
 		n, err = m.number(2)
 	case c&0xf0 != 0x90:

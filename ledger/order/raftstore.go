@@ -28,15 +28,25 @@ const (
 func pieceIndex(entry uint64, piece int) uint64 { return inPieces | entry<<pieceBits | uint64(piece) }
 
 // entryIndex returns the index of the entry that a record belongs to.
-func entryIndex(record uint64, err error) (uint64, error) {
-	return record &^ inPieces >> pieceBits, err
-}
+func entryIndex(record uint64) uint64 { return record &^ inPieces >> pieceBits }
 
 // FirstIndex implements raft.LogStore.
-func (p pieces) FirstIndex() (uint64, error) { return entryIndex(p.BoltStore.FirstIndex()) }
+func (p pieces) FirstIndex() (uint64, error) {
+	record, err := p.BoltStore.FirstIndex()
+	if err != nil {
+		return 0, err
+	}
+	return entryIndex(record), nil
+}
 
 // LastIndex implements raft.LogStore.
-func (p pieces) LastIndex() (uint64, error) { return entryIndex(p.BoltStore.LastIndex()) }
+func (p pieces) LastIndex() (uint64, error) {
+	record, err := p.BoltStore.LastIndex()
+	if err != nil {
+		return 0, err
+	}
+	return entryIndex(record), nil
+}
 
 // StoreLog implements raft.LogStore.
 func (p pieces) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }

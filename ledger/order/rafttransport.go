@@ -85,7 +85,10 @@ func newTransport(
 	}
 	if cfg.Listen != nil {
 		go t.accept(cfg.Listen)
-		go func() { <-t.quit; _ = cfg.Listen.Close() }()
+		go func() {
+			<-t.quit
+			_ = cfg.Listen.Close()
+		}()
 	}
 	return t
 }
@@ -138,7 +141,11 @@ func (t *transport) heartbeat(peer string, rpc raft.RPC) {
 		t.pass(rpc) // the library has not started yet; queue the heartbeat so that the leader does not time out
 		return
 	}
-	if err := t.whileOpen(func() error { (*handle)(rpc); return nil }); err != nil {
+	err := t.whileOpen(func() error {
+		(*handle)(rpc)
+		return nil
+	})
+	if err != nil {
 		rpc.Respond(nil, err)
 	}
 }

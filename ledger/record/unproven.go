@@ -37,12 +37,15 @@ func ReadUnprovenKey(get Getter, key ledger.Hash) (u UnprovenKey, err error) {
 // UnprovenIDs returns the ids of the unproven [Key] records of the key with the given key id, oldest first.
 func UnprovenIDs(get Getter, key ledger.Hash) (ids []ledger.Hash, err error) {
 	u, err := ReadUnprovenKey(get, key)
+	if err != nil {
+		return nil, err
+	}
 	for _, user := range u.Users {
 		if user.Device {
 			ids = append(ids, ledger.UnprovenID(user.Owner, key))
 		}
 	}
-	return ids, err
+	return ids, nil
 }
 
 // HeldID returns the id of a key's unproven Key whose device an organisation holds, and false if there is none.

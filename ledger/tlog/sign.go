@@ -43,7 +43,10 @@ func VerifyLogSignature(c Checkpoint, v VKey, s Signature) bool {
 func (c Checkpoint) Cosign(name string, time uint64, key crypto.Signer) (Signature, error) {
 	v := VKey{Name: name, Type: TypeCosignature, Public: key.Public().(ed25519.PublicKey)}
 	sig, err := key.Sign(rand.Reader, cosigned(c, time), crypto.Hash(0))
-	return Signature{Name: name, ID: v.ID(), Bytes: append(binary.BigEndian.AppendUint64(nil, time), sig...)}, err
+	if err != nil {
+		return Signature{}, err
+	}
+	return Signature{Name: name, ID: v.ID(), Bytes: append(binary.BigEndian.AppendUint64(nil, time), sig...)}, nil
 }
 
 // Cosign is like [Checkpoint.Cosign], for a key in memory, which cannot fail.

@@ -34,8 +34,11 @@ type RefusedRekey struct {
 // is the key of cert. The cert is the parsed der, or nil if der does not parse.
 func RekeyOf(body, der []byte, cert *profile.Certificate) (*RefusedRekey, *ledger.Rekey) {
 	_, args, err := ledger.ParseBody(body)
+	if err != nil {
+		return nil, nil
+	}
 	step, ok := args.(*ledger.Rekey)
-	if err != nil || !ok || !bytes.Equal(step.Certificate, der) &&
+	if !ok || !bytes.Equal(step.Certificate, der) &&
 		(cert == nil || ledger.Sum(cert.SPKI) != step.Target && !bytes.Equal(cert.SPKI, step.SPKI)) {
 		return nil, nil
 	}

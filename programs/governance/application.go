@@ -318,5 +318,8 @@ func ParseEvidence(text string, checked ledger.Millis) (*ledger.Evidence, error)
 		return nil, err
 	}
 	document, err := input.ReadSmall(path, 1<<30)
-	return &ledger.Evidence{Method: method, Document: ledger.Sum(document), Checked: checked}, err
+	if err != nil {
+		return nil, err
+	}
+	return &ledger.Evidence{Method: method, Document: ledger.Sum(document), Checked: checked}, nil
 }

@@ -3,7 +3,6 @@ package offer
 import (
 	"bytes"
 	"crypto/ed25519"
-	"crypto/x509"
 	"slices"
 	"testing"
 	"time"
@@ -19,8 +18,7 @@ var expiry = time.Date(2030, 1, 10, 0, 0, 0, 0, time.UTC)
 
 func testKey(seed byte) (ledger.Signer, []byte) {
 	key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, ed25519.SeedSize))
-	spki, err := x509.MarshalPKIXPublicKey(key.Public())
-	signer, _, err := input.SignerOf(key, err)
+	signer, spki, err := input.SignerOf(key)
 	if err != nil {
 		panic(err)
 	}

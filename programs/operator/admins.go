@@ -144,6 +144,7 @@ func (s *Service) recordAdminEvents(ctx context.Context, events ...admin.Event) 
 		seen[e.Target] = true
 	}
 	err := s.Env.Trail.Write(ctx, records...)
+	// A revocation must be published even if its audit record has failed.
 	if events[0].Revokes {
 		s.Keeper.Hurry(ctx)
 	}

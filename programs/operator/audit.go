@@ -134,7 +134,10 @@ func (s *Service) addAuditRoutes() {
 		Summary: "Search the audit trail, in the order of time."},
 		func(ctx context.Context, in AuditSearch) (page, error) {
 			records, err := trail.Search(ctx, in.Filter, in.After, in.Size())
-			return admin.NewPage(in.PageRequest, records, audittrail.Record.Cursor), err
+			if err != nil {
+				return page{}, err
+			}
+			return admin.NewPage(in.PageRequest, records, audittrail.Record.Cursor), nil
 		})
 	admin.Add(api, admin.Route{Pattern: "POST " + AuditSearchPath, Role: admin.RoleAudit, Action: "audit.search",
 		Summary: "Find changes by the start of a word."}, admin.Search(trail.Find))
@@ -148,7 +151,10 @@ func (s *Service) addAuditRoutes() {
 		Summary: "Read the whole audit trail, by chain and sequence."},
 		func(ctx context.Context, in admin.PageRequest) (page, error) {
 			records, err := trail.Export(ctx, in.After, in.Size())
-			return admin.NewPage(in, records, audittrail.Record.Cursor), err
+			if err != nil {
+				return page{}, err
+			}
+			return admin.NewPage(in, records, audittrail.Record.Cursor), nil
 		})
 	admin.Add(api, admin.Route{Pattern: "POST " + RestoreAcceptPath, Role: admin.RoleAdmins, Action: "restore.accept",
 		Summary: "Accept that the database was restored, and serve again."},

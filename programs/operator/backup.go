@@ -66,7 +66,7 @@ func (c *Config) NotBackedUp() []string {
 }
 
 // UnnamedFiles returns the files that a service needs although its configuration does not name them. Some may not
-// exist, and an issuer's key may be a KMS URI.
+// exist, and an issuer's key may be a KMS URI. If it cannot read the database, it returns the others with the error.
 func (c *Config) UnnamedFiles(ctx context.Context) (files []string, _ error) {
 	err := servicedb.Read(c.databaseSource(), func(db *sql.DB) (err error) {
 		files, err = store.Collect(ctx, db, store.Single[string], `SELECT key_name FROM issuers`)

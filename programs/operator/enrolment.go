@@ -124,7 +124,10 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "enrolment/credentials/list", "enrolment-credential.list", "List credentials.", false,
 		func(ctx context.Context, in CredentialQuery) (admin.Page[*enroll.Credential], error) {
 			found, err := c.List(ctx, in.CredentialFilter, in.After, in.Size())
-			return admin.NewPage(in.PageRequest, found, (*enroll.Credential).Cursor), err
+			if err != nil {
+				return admin.Page[*enroll.Credential]{}, err
+			}
+			return admin.NewPage(in.PageRequest, found, (*enroll.Credential).Cursor), nil
 		})
 	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show",
 		"Return a credential without its secret.", false,
@@ -246,7 +249,10 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 				}
 			}
 			found, err := issuer.Search(ctx, in.CertificateFilter, in.After, in.Size())
-			return admin.NewPage(in.PageRequest, found, enroll.Record.Cursor), err
+			if err != nil {
+				return admin.Page[enroll.Record]{}, err
+			}
+			return admin.NewPage(in.PageRequest, found, enroll.Record.Cursor), nil
 		})
 	addCARoute(env, "certificates/search", "certificate.search",
 		"Find certificates by the start of a name or a serial number.", false, admin.Search(issuer.Find))
@@ -312,7 +318,10 @@ func mountAccounts(env *component.Env, server *acme.Server) {
 	addCARoute(env, "acme/accounts/list", "acme-account.list", "List ACME accounts, oldest first.", false,
 		func(ctx context.Context, in AccountQuery) (admin.Page[acme.Account], error) {
 			found, err := server.Accounts(ctx, in.AccountFilter, in.After, in.Size())
-			return admin.NewPage(in.PageRequest, found, func(a acme.Account) string { return a.ID }), err
+			if err != nil {
+				return admin.Page[acme.Account]{}, err
+			}
+			return admin.NewPage(in.PageRequest, found, func(a acme.Account) string { return a.ID }), nil
 		})
 	addCARoute(env, "acme/accounts/deactivate", "acme-account.deactivate", "Deactivate an ACME account.", true,
 		func(ctx context.Context, in IDRequest) (IDRequest, error) {

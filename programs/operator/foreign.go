@@ -69,7 +69,10 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 	addCARoute(env, "foreign-cas/list", "foreign-ca.list", "List the foreign CAs.", false,
 		func(ctx context.Context, in admin.PageRequest) (admin.Page[foreign.Status], error) {
 			found, err := r.List(ctx, in.After)
-			return admin.NewPage(in, found, func(s foreign.Status) string { return s.Name }), err
+			if err != nil {
+				return admin.Page[foreign.Status]{}, err
+			}
+			return admin.NewPage(in, found, func(s foreign.Status) string { return s.Name }), nil
 		})
 	addCARoute(env, "foreign-cas/remove", "foreign-ca.remove", "Remove a foreign CA with its delivery notes.", true,
 		func(ctx context.Context, in ForeignName) (ForeignName, error) {
@@ -84,7 +87,10 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 	addCARoute(env, "delivery-notes/list", "delivery-note.list", "List the delivery notes.", false,
 		func(ctx context.Context, in admin.PageRequest) (admin.Page[foreign.Note], error) {
 			found, err := r.Notes(ctx, in.After, in.Size())
-			return admin.NewPage(in, found, foreign.Note.Cursor), err
+			if err != nil {
+				return admin.Page[foreign.Note]{}, err
+			}
+			return admin.NewPage(in, found, foreign.Note.Cursor), nil
 		})
 	addCARoute(env, "delivery-notes/remove", "delivery-note.remove", "Remove a delivery note.", true,
 		func(ctx context.Context, in ForeignName) (ForeignName, error) {

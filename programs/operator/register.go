@@ -245,7 +245,7 @@ func (r *registrar) caRegistration(
 	if op == nil {
 		return nil, false, nil
 	}
-	signer, _, err := input.SignerOf(key, nil)
+	signer, _, err := input.SignerOf(key)
 	if err != nil {
 		return nil, false, err
 	}
@@ -270,7 +270,7 @@ func (r *registrar) caRegistration(
 // standard contracts. For a key that is registered, it returns the result of missingAccess. With r.terms, the key gets
 // those and nothing else.
 func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][]byte, error) {
-	signer, spki, err := input.SignerOf(key, nil)
+	signer, spki, err := input.SignerOf(key)
 	if err != nil {
 		return nil, err
 	}

@@ -161,7 +161,10 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return err
 	}
 	key, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
-	if env.ServiceKey, _, err = input.SignerOf(key, err); err != nil {
+	if err != nil {
+		return fmt.Errorf("opening the service key: %w", input.Usage(err))
+	}
+	if env.ServiceKey, _, err = input.SignerOf(key); err != nil {
 		return fmt.Errorf("opening the service key: %w", err)
 	}
 	s.checkKey("service_signer", func() crypto.Signer { return key })

@@ -114,7 +114,10 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "templates/list", "template.list", "List the templates, without their texts.", false,
 		func(ctx context.Context, in admin.PageRequest) (admin.Page[catalog.Template], error) {
 			found, err := c.Templates(ctx, in.After, in.Size())
-			return admin.NewPage(in, found, func(t catalog.Template) string { return t.Name }), err
+			if err != nil {
+				return admin.Page[catalog.Template]{}, err
+			}
+			return admin.NewPage(in, found, func(t catalog.Template) string { return t.Name }), nil
 		})
 	addCARoute(env, "templates/remove", "template.remove", "Remove a template that nothing uses.", false,
 		func(ctx context.Context, in TemplateName) (TemplateName, error) {
@@ -148,7 +151,10 @@ func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registr
 	addCARoute(env, "inventory/list", "inventory.list", "List the rows of the inventory.", false,
 		func(ctx context.Context, in admin.PageRequest) (admin.Page[catalog.Row], error) {
 			found, err := c.Rows(ctx, in.After, in.Size())
-			return admin.NewPage(in, found, catalog.Row.Device), err
+			if err != nil {
+				return admin.Page[catalog.Row]{}, err
+			}
+			return admin.NewPage(in, found, catalog.Row.Device), nil
 		})
 	addCARoute(env, "inventory/show", "inventory.show", "Return the row of a device.", false,
 		func(ctx context.Context, in DeviceName) (catalog.Row, error) {

@@ -377,7 +377,7 @@ func TestUnitingKeepsKeyTerms(t *testing.T) {
 		Roles: []ledger.InitialRole{{Contract: "apps", Role: access.Role}, {Contract: "audit", Role: access.Role}}}
 	useKey := func(name string) ledger.Hash {
 		key := devnettest.NewKey(t)
-		signer, spki, err := input.SignerOf(key, nil)
+		signer, spki, err := input.SignerOf(key)
 		block := &pem.Block{Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(key))}
 		testkit.Check(t, errors.Join(err, os.WriteFile(m.cfg.Path(name), pem.EncodeToMemory(block), 0o600)))
 		op := want

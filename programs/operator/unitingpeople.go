@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
@@ -101,7 +100,7 @@ func switchIdentities(ctx context.Context, cfg *Config, db *store.DB) error {
 }
 
 func continueTrail(ctx context.Context, cfg *Config, db *store.DB, vault *secrets.Store) error {
-	key, _, err := input.SignerOf(keystore.Open(cfg.Path(cfg.Ledger.ServiceKey)))
+	key, _, err := input.ReadSigner(cfg.Path(cfg.Ledger.ServiceKey))
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,6 @@ import (
 	"golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
@@ -232,7 +231,7 @@ func (m *unitingRig) status(n *devnettest.Net, h holder) ledger.Status {
 // replaceIssuer makes a second issuing CA the default, and lets it endorse only the namespace acme-cells.example.
 func (m *unitingRig) replaceIssuer() {
 	chain := newIssuer(&m.cfg, "ca-2.key", time.Now())
-	key, _, err := input.SignerOf(keystore.Open(m.cfg.Path("ca-2.key")))
+	key, _, err := input.ReadSigner(m.cfg.Path("ca-2.key"))
 	testkit.Check(m.t, err)
 	op := ledger.CA{Owner: m.s.Env.Organisation.ID, Certificate: chain[0].Raw, Alg: key.Alg()}
 	op.Possession = testkit.Must(key.SignCOSE(ledger.CAMessage(op.Owner, op.Certificate)))
@@ -274,7 +273,7 @@ func (m *unitingRig) movingConfig() uniting.Config {
 			if lines[old] == nil {
 				lines[old] = devnettest.NewKey(m.t)
 			}
-			return input.SignerOf(lines[old], nil)
+			return input.SignerOf(lines[old])
 		},
 	}
 }

@@ -171,7 +171,7 @@ func publishIssued(
 	for _, cert := range certs {
 		// Each device signs its own publication. That proves possession, so it signs calls as a device whoever submits
 		// them.
-		signer, _, err := input.SignerOf(keyOf(cert), nil)
+		signer, _, err := input.SignerOf(keyOf(cert))
 		s.Check(err)
 		publisher := &client.Publisher{Client: c.Client, Signer: signer, Profile: uint64(profile.IoT),
 			CA: new(ledger.Sum(authority.Leaf.Raw)), Now: c.Now}
@@ -198,7 +198,7 @@ func registerCA(s *scenarios.Stage, c *scenarios.Consortium, org string, authori
 	s.Check(err)
 	owner, _, err := c.Client.Registry().KeyOwner(s.Ctx, admins[0].KeyID())
 	s.Check(err)
-	signer, _, err := input.SignerOf(keyOf(authority), nil)
+	signer, _, err := input.SignerOf(keyOf(authority))
 	s.Check(err)
 	op := ledger.CA{Owner: owner, Certificate: authority.Leaf.Raw, Alg: signer.Alg()}
 	op.Possession, err = signer.SignCOSE(ledger.CAMessage(owner, op.Certificate))

@@ -145,6 +145,7 @@ func (r *route) reserve(ctx context.Context) (*outbound, error) {
 		return nil, err
 	}
 	err = c.Reserve()
+	// The connection is open even if Reserve has failed, so the gate must track it in order to close it.
 	r.gate.track(&c.connection)
 	r.mu.Lock()
 	defer r.mu.Unlock()

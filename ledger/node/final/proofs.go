@@ -39,8 +39,11 @@ func (v *View) Epoch() ([]byte, error) {
 
 func (v *View) chunk(number uint64) (c ledger.Chunk, err error) {
 	raw, err := v.Record(record.KindChunk, state.Uint64Key(number))
+	if err != nil {
+		return c, err
+	}
 	copy(c[:], raw)
-	return c, err
+	return c, nil
 }
 
 // cause returns an inclusion proof for the entry that set the status at index. It returns nil if that entry is the

@@ -143,7 +143,10 @@ func (r *Reader) Status(ctx context.Context, index uint64) (ledger.StatusAnswer,
 		return ledger.StatusAnswer{}, err
 	}
 	proof, err := v.prove(epoch, ledger.Encode(x))
-	return ledger.StatusAnswer{LogIndex: index, Status: chunk.Get(index), Proof: proof}, err
+	if err != nil {
+		return ledger.StatusAnswer{}, err
+	}
+	return ledger.StatusAnswer{LogIndex: index, Status: chunk.Get(index), Proof: proof}, nil
 }
 
 // ChunkHash returns the leaf hash of a status chunk in the final state, or ledger.ErrNotFound. It does not read the

@@ -40,7 +40,11 @@ type keyResult struct {
 // revokeKey revokes a key as compromised, signed by that key. It sends the request to all nodes at once, because any of
 // them may be down or may withhold it.
 func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) error {
-	key, spki, err := input.SignerOf(ca.ReadLeakedSigner(path))
+	leaked, err := ca.ReadLeakedSigner(path)
+	if err != nil {
+		return input.Usage(err)
+	}
+	key, spki, err := input.SignerOf(leaked)
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func (p *caPossession) sign(cert *profile.Authority, file string, message []byte
 	if spki, err := ca.SPKI(key.Public()); err != nil || string(spki) != string(cert.SPKI) {
 		return 0, nil, input.Usage(fmt.Errorf("%s is not the key of %s", keystore.Redact(p.key), file))
 	}
-	signer, _, err := input.SignerOf(key, nil)
+	signer, _, err := input.SignerOf(key)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -56,7 +56,7 @@ func (o *Operator) setUp(ctx context.Context, dir string, c *client.Client) (err
 	if o.Key, err = ca.ReadSigner(file("service.key")); err != nil {
 		return err
 	}
-	if o.service, _, err = input.SignerOf(o.Key, nil); err != nil {
+	if o.service, _, err = input.SignerOf(o.Key); err != nil {
 		return err
 	}
 	if o.ID, _, err = c.Registry().KeyOwner(ctx, o.service.KeyID()); err != nil {
@@ -116,7 +116,7 @@ func (o *Operator) newCA() (crypto.Signer, error) {
 }
 
 func (o *Operator) register(ctx context.Context, key crypto.Signer) error {
-	signer, _, err := input.SignerOf(key, nil)
+	signer, _, err := input.SignerOf(key)
 	if err != nil {
 		return err
 	}

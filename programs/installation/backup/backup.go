@@ -159,8 +159,11 @@ func (b *backup) addLog(ctx context.Context) error {
 	copied, err := recovery.Copy(ctx, c, func(name string, data []byte) error {
 		return b.out.add(path.Join(c.Name, name), 0o600, bytes.NewReader(data))
 	})
+	if err != nil {
+		return err
+	}
 	b.Entries = copied.Entries
-	return err
+	return nil
 }
 
 func (b *backup) addDatabase(ctx context.Context) error {

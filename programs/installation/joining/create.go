@@ -308,7 +308,10 @@ func (c *creation) terms(state records) ([]Term, error) {
 		return nil, err
 	}
 	terms, err := termsOf(c.ctx, state)
-	return append(terms, further...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(terms, further...), nil
 }
 
 // tiles reads the log from a node.

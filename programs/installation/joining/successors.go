@@ -72,7 +72,7 @@ func (u *uniter) successor(old ledger.Hash) (ledger.Signer, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	signer, spki, err := input.SignerOf(private, nil)
+	signer, spki, err := input.SignerOf(private)
 	if err != nil {
 		return nil, nil, err
 	}

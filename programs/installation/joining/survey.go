@@ -163,11 +163,14 @@ func (s *survey) contracts() error {
 			c.Name, c.Version, c.Code)
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 	if len(standard) > 0 {
 		slices.Sort(standard)
 		s.add("contract", "standard: %s", strings.Join(standard, ", "))
 	}
-	return err
+	return nil
 }
 
 func (s *survey) proposals() error {

@@ -18,6 +18,9 @@ import (
 func CheckData(c *member.Config) ([]fsck.Finding, fsck.Summary, error) {
 	findings, sum, err := fsck.Check(fsck.Config{FS: vfs.Default, Dir: c.Data, Engines: policies.NewEngines(),
 		Member: c.Member})
+	if err != nil {
+		return nil, fsck.Summary{}, err
+	}
 	// The console checks its index itself, and rebuilds it from the log.
 	findings = slices.DeleteFunc(findings, func(f fsck.Finding) bool {
 		return strings.HasPrefix(f.Path, member.ConsoleDir+"/")
@@ -25,5 +28,5 @@ func CheckData(c *member.Config) ([]fsck.Finding, fsck.Summary, error) {
 	if sum.Genesis != nil && !bytes.Equal(sum.Genesis, c.GenesisBlock) {
 		findings = append(findings, fsck.Finding{Path: layout.Genesis, What: "differs from " + c.Genesis})
 	}
-	return findings, sum, err
+	return findings, sum, nil
 }

@@ -246,12 +246,15 @@ func (s *Set) instances(ctx context.Context, match func(instance) bool) (names [
 	all, err := store.Collect(ctx, s.cfg.DB, func(i *instance) []any { return []any{&i.name, &i.signs, &i.openKeys} },
 		`SELECT name, signs, open_keys FROM issuer_instances WHERE seen > $1 ORDER BY name`,
 		s.cfg.Now().Add(-instanceTimeout).UnixMilli())
+	if err != nil {
+		return nil, err
+	}
 	for _, i := range all {
 		if match(i) {
 			names = append(names, i.name)
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 // OtherInstances returns the names of the running instances besides this one.

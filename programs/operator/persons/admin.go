@@ -233,7 +233,10 @@ func (a api) erase(ctx context.Context, r Request) (*View, error) {
 
 func (a api) list(ctx context.Context, r ListRequest) (admin.Page[person.Summary], error) {
 	list, err := a.service.List(ctx, r.Filter, r.After, r.Size())
-	return admin.NewPage(r.PageRequest, list, func(p person.Summary) string { return p.DID }), err
+	if err != nil {
+		return admin.Page[person.Summary]{}, err
+	}
+	return admin.NewPage(r.PageRequest, list, func(p person.Summary) string { return p.DID }), nil
 }
 
 func (a api) update(ctx context.Context, r UpdateRequest) (*EnrolResponse, error) {

@@ -54,6 +54,9 @@ func (c *Component) mountNumbers(env *component.Env) {
 		Route(NumbersPath+"list", "number.list", "List the ported numbers that the operator knows.", false),
 		func(ctx context.Context, r admin.PageRequest) (admin.Page[numbers.Statement], error) {
 			list, err := c.Numbers.Ported(ctx, r.After, r.Size())
-			return admin.NewPage(r, list, func(s numbers.Statement) string { return s.Number }), err
+			if err != nil {
+				return admin.Page[numbers.Statement]{}, err
+			}
+			return admin.NewPage(r, list, func(s numbers.Statement) string { return s.Number }), nil
 		})
 }

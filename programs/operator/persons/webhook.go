@@ -45,7 +45,10 @@ func (c *Component) mountWebhook(ctx context.Context, env *component.Env, url st
 	admin.Add(env.Admin, Route(WebhookPath+"list", "webhook.list", "List the events that wait for the webhook.", false),
 		func(ctx context.Context, r admin.PageRequest) (admin.Page[callout.Delivery], error) {
 			list, err := c.Callouts.Deliveries(ctx, r.After, r.Size())
-			return admin.NewPage(r, list, func(d callout.Delivery) string { return d.ID }), err
+			if err != nil {
+				return admin.Page[callout.Delivery]{}, err
+			}
+			return admin.NewPage(r, list, func(d callout.Delivery) string { return d.ID }), nil
 		})
 	admin.Add(env.Admin, admin.Route{
 		Pattern: "POST " + WebhookPath + "rotate",

@@ -63,7 +63,10 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 	add(api, on, route("list", "List the apps."),
 		func(ctx context.Context, r admin.PageRequest) (admin.Page[oidc.Client], error) {
 			list, err := provider.Apps(ctx, r.After, r.Size())
-			return admin.NewPage(r, list, func(c oidc.Client) string { return c.ID }), err
+			if err != nil {
+				return admin.Page[oidc.Client]{}, err
+			}
+			return admin.NewPage(r, list, func(c oidc.Client) string { return c.ID }), nil
 		})
 	add(api, on, route("show", "Show an app, and check its site's file."),
 		func(ctx context.Context, r AppRequest) (*oidc.Client, error) {
