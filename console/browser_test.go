@@ -81,6 +81,7 @@ func TestBrowser(t *testing.T) {
 	s := w.populate()
 	c.verifiesReceipts(w, s)
 	c.submitsForms(w)
+	c.withholdsPrivateKeys(w)
 	c.resolvesFromAnotherOrigin(w)
 	c.showsEveryPage(w, s)
 }
@@ -202,6 +203,35 @@ func (c *chromium) submitsForms(w *world) {
 		`"window.ran = true"})), window.ran)`)
 	if ran != "undefined" {
 		c.t.Error("the content security policy allows inline scripts")
+	}
+}
+
+// withholdsPrivateKeys checks that the browser does not submit a search with a private key, but submits the next one.
+func (c *chromium) withholdsPrivateKeys(w *world) {
+	c.open(w.node)
+	submits := func(text string) bool {
+		return c.eval(`{
+			const form = $("#search");
+			let submitted = false;
+			form.onsubmit = event => {
+				event.preventDefault();
+				submitted = true;
+			};
+			form.q.value = %q;
+			form.q.dispatchEvent(new Event("input"));
+			form.requestSubmit();
+			return submitted;
+		}`, text) == "true"
+	}
+	certificate := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.devices["ACME-0007"].DER}))
+	for _, label := range []string{"PRIVATE KEY", "EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY"} {
+		key := string(pem.EncodeToMemory(&pem.Block{Type: label, Bytes: []byte("secret")}))
+		if submits(key) || submits(certificate+key) {
+			c.t.Errorf("the browser submits a search with a block of type %s", label)
+		}
+	}
+	if !submits(certificate) {
+		c.t.Error("the browser does not submit a certificate after a private key")
 	}
 }
 

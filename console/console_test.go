@@ -1,23 +1,31 @@
 package console_test
 
 import (
+	"context"
 	"crypto"
 	"encoding/pem"
 	"fmt"
 	"html"
+	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
@@ -295,4 +303,43 @@ func testSearch(t *testing.T, w *world, s story) {
 			t.Errorf("%.50q leads to %s, want %s and %q in: %.500s", c.query, path, c.path, c.want, textOf(body))
 		}
 	}
+}
+
+// stalledLedger is a ledger that never returns its head.
+type stalledLedger struct{ record.Reader }
+
+func (stalledLedger) Head(ctx context.Context) (ledger.Head, error) {
+	<-ctx.Done()
+	return ledger.Head{}, ctx.Err()
+}
+
+// TestPagesHaveSlotsAndATimeLimit fills the console's slots with pages that never finish. The console refuses further
+// pages at once, until the time limit frees the slots. The clock is fake.
+func TestPagesHaveSlotsAndATimeLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := console.New(console.Config{
+			Channel: "main", Ledger: stalledLedger{}, Index: new(index.Index), Slots: share.NewSlots(2, 1),
+			Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		})
+		expect := func(client, status int, after time.Duration) {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+			r.RemoteAddr = fmt.Sprintf("127.0.0.%d:1", client)
+			w := httptest.NewRecorder()
+			start := time.Now()
+			h.ServeHTTP(w, r)
+			if took := time.Since(start); w.Code != status || took != after {
+				t.Errorf("client %d got status %d after %v, want %d after %v", client, w.Code, took, status, after)
+			}
+		}
+		const limit = 5 * time.Second
+		for range 2 { // The second round needs the slots of the first.
+			var stalled sync.WaitGroup
+			stalled.Go(func() { expect(1, http.StatusServiceUnavailable, limit) })
+			stalled.Go(func() { expect(2, http.StatusServiceUnavailable, limit) })
+			synctest.Wait()
+			expect(1, http.StatusTooManyRequests, 0)
+			expect(3, http.StatusServiceUnavailable, 0)
+			stalled.Wait()
+		}
+	})
 }

@@ -395,3 +395,27 @@ func TestOnlyMembersRelayBeyondTheAllowance(t *testing.T) {
 		}
 	}
 }
+
+// forgedChannel is a node that answers each request for a record with the same channel record.
+type forgedChannel struct {
+	Channel
+	forged record.Channel
+}
+
+func (c forgedChannel) Record(context.Context, record.Kind, []byte) ([]byte, error) {
+	return ledger.Encode(c.forged), nil
+}
+
+// TestIncompleteChannelRecord checks that a node cannot crash a relay by leaving a field out of its channel record.
+func TestIncompleteChannelRecord(t *testing.T) {
+	for missing, forged := range map[string]record.Channel{
+		"Main":    {MainSet: new(ledger.Hash)},
+		"MainSet": {Main: new(ledger.Hash)},
+	} {
+		node := forgedChannel{forged: forged}
+		err := Round(t.Context(), node, node, nil, time.Time{})
+		if code, _ := reason.CodeOf(err); code != reason.MainProof {
+			t.Errorf("without %s: got %v, want %v", missing, err, reason.MainProof)
+		}
+	}
+}

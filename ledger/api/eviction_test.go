@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"net"
 	"net/http"
@@ -99,6 +100,43 @@ func TestEvictedReadGetsBusy(t *testing.T) {
 		}
 		if code, _ := reason.CodeOf(problem.Read(<-asked[0])); code != reason.Busy {
 			t.Errorf("answered %v", code)
+		}
+	})
+}
+
+// stalledReader is a ledger that never returns a receipt or a record.
+type stalledReader struct{ noReceipts }
+
+func (stalledReader) Records(ctx context.Context, _ record.Kind, _, _ []byte) iter.Seq2[record.Record, error] {
+	return func(yield func(record.Record, error) bool) {
+		<-ctx.Done()
+		yield(record.Record{}, ctx.Err())
+	}
+}
+
+// TestQueriesHaveTheirOwnSlots has four clients fill the slots for contract queries. None gets more than a quarter, and
+// the node still admits other requests.
+func TestQueriesHaveTheirOwnSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := api.New(api.Config{Channel: "main", Reader: stalledReader{}, Logger: slog.New(slog.DiscardHandler)})
+		const query = "/v1/main/contracts/notes/queries/read"
+		for client := range 4 {
+			for i := range 16 {
+				if answer := askAs(t, h, client, http.MethodGet, query, ""); len(answer) > 0 {
+					t.Fatalf("query %d of client %d: %v", i, client, problem.Read(<-answer))
+				}
+			}
+			excess := askAs(t, h, client, http.MethodGet, query, "")
+			if len(excess) == 0 {
+				t.Fatalf("client %d got more than its share", client)
+			}
+			if code, _ := reason.CodeOf(problem.Read(<-excess)); code != reason.RateLimited {
+				t.Errorf("the excess query of client %d got %v", client, code)
+			}
+		}
+		// A request that has a slot waits for the ledger, so any answer is a refusal.
+		if answer := askAs(t, h, 0, http.MethodPost, "/v1/main/receipts", `{"log_indexes":[1]}`); len(answer) > 0 {
+			t.Errorf("queries took the slot of a request for receipts: %v", problem.Read(<-answer))
 		}
 	})
 }

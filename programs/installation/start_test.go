@@ -14,6 +14,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -26,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
@@ -92,6 +94,26 @@ func TestStart(t *testing.T) {
 	}
 	if after := outsideState(dir); !slices.Equal(before, after) {
 		t.Errorf("the daemon wrote outside state/: %q became %q", before, after)
+	}
+}
+
+// TestFirstCredentialIsLimited checks the credential whose secret quorate init prints. It grants one name, which is not
+// the service's own, to two clients within 30 days.
+func TestFirstCredentialIsLimited(t *testing.T) {
+	cfg := corp(t)
+	cfg.Host = "www.corp.example" // With any other host, the credential grants this name.
+	credential := testkit.Must(installation.Create(t.Context(), cfg)).Credential
+	want := enroll.CredentialSettings{
+		Label:   credential.Label,
+		Policy:  enroll.Rules(enroll.Allow, "app.corp.example"),
+		Uses:    2,
+		Expires: credential.Expires,
+	}
+	if !reflect.DeepEqual(credential.CredentialSettings, want) {
+		t.Errorf("got the settings %+v, want %+v", credential.CredentialSettings, want)
+	}
+	if lifetime := credential.Expires.Sub(credential.Created); lifetime.Round(time.Hour) != 30*24*time.Hour {
+		t.Errorf("the secret is valid for %v, want 30 days", lifetime)
 	}
 }
 

@@ -29,6 +29,14 @@ func TestTwoGates(t *testing.T) {
 	core := testkit.Must(roaming.StartCore())
 	defer core.Stop()
 	upstream := &url.URL{Scheme: "http", Host: core.Addr}
+	exposed, err := home.StartGate(ctx, gate.Config{Upstream: upstream, Outbound: "0.0.0.0:0"})
+	if err == nil {
+		exposed.Stop()
+		t.Fatal("the outbound listener started on all interfaces without client certificates")
+	}
+	if !strings.Contains(err.Error(), "needs a loopback address") {
+		t.Fatalf("an exposed outbound listener failed for another reason: %v", err)
+	}
 	far := testkit.Must(home.StartGate(ctx, gate.Config{Upstream: upstream}))
 	defer far.Stop()
 	near := testkit.Must(visited.StartGate(ctx, gate.Config{

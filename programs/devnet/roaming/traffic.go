@@ -28,7 +28,7 @@ type Gate struct {
 }
 
 // StartGate runs a gate on the loopback interface. It fills in the follower, the certificate, the addresses and the
-// directory of cfg.
+// directory of cfg, but keeps an outbound address that is set.
 func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error) {
 	d, err := daemon.New(daemon.Settings{}, daemon.Options{})
 	if err != nil {
@@ -41,7 +41,9 @@ func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error
 	}
 	d.OnClose(cfg.Follower.Close)
 	cfg.Listen = "127.0.0.1:0"
-	cfg.Outbound = "127.0.0.1:0"
+	if cfg.Outbound == "" {
+		cfg.Outbound = "127.0.0.1:0"
+	}
 	cfg.Certificate = func() *tls.Certificate {
 		return o.Certificate
 	}
