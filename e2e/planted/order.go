@@ -4,8 +4,8 @@ package main
 var orderBugs = []bug{
 	{"heartbeat-after-close", "no heartbeat uses the store after it is closed", "ledger/order/rafttransport.go",
 		[]edit{
-			{"t.whileOpen(func() error { (*handle)(rpc); return nil }); err",
-				"func() error { (*handle)(rpc); return nil }(); err"},
+			{"t.whileOpen(func() error {\n\t\t(*handle)(rpc)\n\t\treturn nil\n\t})",
+				"func() error { (*handle)(rpc); return nil }()"},
 		}, "ledger/order", "TestCloseWaitsForHeartbeats"},
 	{"leads-from-an-old-block", "a member that fetched the newest block from its peers can lead",
 		"ledger/order/raftlead.go",
