@@ -251,7 +251,7 @@ func (b *Backlog) findCrowds(waits []Wait, now time.Time) {
 	if len(busy) >= crowdSize {
 		b.crowded[largeLane] = now
 	}
-	for _, l := range []lane{deviceLane, registeredLane} {
+	for _, l := range []lane{deviceLane, heavyKeyLane, registeredLane} {
 		if load[l] >= l.crowdCost() {
 			b.crowded[l] = now
 		}

@@ -19,6 +19,9 @@ const (
 	// deviceLane has the devices' transactions of the least cost. It is separate because anybody who has bought devices
 	// can give them many holders, and so many accounts.
 	deviceLane
+	// heavyKeyLane has the devices' other transactions up to heavyKeyCost. In the deviceLane, far fewer of them would
+	// make a crowd.
+	heavyKeyLane
 	// registeredLane has the other keys' transactions up to smallCost.
 	registeredLane
 	lanes // the number of lanes
@@ -27,6 +30,8 @@ const (
 const (
 	// smallCost is enough for a transaction with ledger.MaxOperations revocations.
 	smallCost = blockCost / 4
+	// heavyKeyCost is enough for a device's own revocation with any key, such as ML-DSA-87 or RSA with 8,192 bits.
+	heavyKeyCost = blockCost / 32
 	// deviceShare is how much of a block the deviceLane gets in its turn. The registeredLane gets the rest.
 	deviceShare = blockCost / 4
 )
@@ -35,6 +40,8 @@ func (it *Item) lane() lane {
 	switch {
 	case it.Device && it.cost() == blockCost/blockTxs:
 		return deviceLane
+	case it.Device && it.cost() <= heavyKeyCost:
+		return heavyKeyLane
 	case !it.Device && it.cost() <= smallCost:
 		return registeredLane
 	}
@@ -43,8 +50,11 @@ func (it *Item) lane() lane {
 
 // crowdCost returns the least cost that the leader serves in crowdSize turns of a small lane, if enough is waiting.
 func (l lane) crowdCost() uint64 {
-	if l == deviceLane {
+	switch l {
+	case deviceLane:
 		return crowdSize * deviceShare
+	case heavyKeyLane:
+		return crowdSize * (blockCost - heavyKeyCost)
 	}
 	return crowdSize * (blockCost - deviceShare - smallCost)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -18,9 +19,9 @@ import (
 type crowd struct {
 	accounts, orgs int
 	kind           string // "holder" for accounts of devices
-	shape          string
-	oneMember      bool // They all send to the same member.
-	junk           fate // of a vendor that helps the crowd, or empty
+	shape          string // With "mixed", the accounts are spread over the three lanes that devices can use.
+	oneMember      bool   // They all send to the same member.
+	junk           fate   // of a vendor that helps the crowd, or empty
 }
 
 var crowds = []crowd{
@@ -31,6 +32,9 @@ var crowds = []crowd{
 	{400, 80, "line", "quarter", false, ""},
 	{120, 1, "holder", "work", true, spoiled},
 	{100, 1, "holder", "work", false, invalid},
+	{600, 1, "holder", "mixed", true, ""},
+	{1200, 1, "holder", "mixed", false, invalid},
+	{1200, 80, "holder", "mixed", false, spoiled},
 }
 
 // runCrowd checks that statuses stay fresh, and that the honest clients get their share.
@@ -44,7 +48,11 @@ func runCrowd(t *testing.T, seed uint64, members int, c crowd) {
 			if c.oneMember {
 				to = s.honest[0]
 			}
-			s.accept(to, s.made.of(fmt.Sprintf("crowd%d/%s%d/key", account%c.orgs, c.kind, account), c.shape))
+			shape := c.shape
+			if shape == "mixed" {
+				shape = []string{"work", "RSA revocation", "tiny"}[account%3]
+			}
+			s.accept(to, s.made.of(fmt.Sprintf("crowd%d/%s%d/key", account%c.orgs, c.kind, account), shape))
 		}
 		s.step(step)
 		s.check(seed, 30*time.Second)
@@ -88,7 +96,8 @@ func runCensor(t *testing.T, seed uint64) bool {
 		case 0:
 			send(fmt.Sprintf("ally%d/kind%d/key", rng.IntN(5), rng.IntN(5)), pick("tiny", "quarter", "work"))
 		case 1:
-			send(fmt.Sprintf("%s/holder%d/key", pick("ally0", "acme"), rng.IntN(400)), pick("tiny", "quarter", "work"))
+			sender := fmt.Sprintf("%s/holder%d/key", pick("ally0", "acme"), rng.IntN(400))
+			send(sender, pick("tiny", "RSA revocation", "quarter", "work"))
 		case 2:
 			send(fmt.Sprintf("other%d/line/key", rng.IntN(80)), pick("tiny", "half"))
 		}
@@ -101,7 +110,9 @@ func runCensor(t *testing.T, seed uint64) bool {
 		send(sender, "bytes")
 	}
 	shape := "revocation"
-	if sender != "acme/holder/key" {
+	if sender == "acme/holder/key" {
+		shape = pick(shape, "ML-DSA revocation", "RSA revocation")
+	} else {
 		shape = pick(shape, "quarter")
 	}
 	victim := send(sender, shape)
@@ -146,6 +157,21 @@ func TestRevocationsAreSmall(t *testing.T) {
 	}
 }
 
+// A device's own revocation must be in a small lane with every kind of key.
+func TestDevicesRevocationsAreSmall(t *testing.T) {
+	const framing = 1024 // more than the transaction needs beside the key and the signature
+	for _, a := range profile.Algorithms() {
+		it := Item{
+			Raw:    make([]byte, framing+profile.MaxSPKI+a.SignatureSize),
+			Weight: profile.COSEWeight(a.COSE, make([]byte, a.SignatureSize)),
+			Sender: Sender{Device: true},
+		}
+		if it.lane() == largeLane {
+			t.Errorf("a revocation that is signed with %s is not small", a.Name)
+		}
+	}
+}
+
 // A large transaction has no better claim than those of a crowd. Its censorship shows once the accounts that have
 // waited longer are served.
 func TestCensorshipShowsInACrowd(t *testing.T) {
@@ -186,7 +212,7 @@ func TestCensorshipShowsInACrowd(t *testing.T) {
 func TestLanesAreSeparate(t *testing.T) {
 	var made items
 	var q Queue
-	for range extraTurnEvery {
+	for range cycleLength {
 		q.Add(made.of("other/line/key", "work"))
 	}
 	waitFor := func(sender string, member int) Item {
@@ -208,7 +234,7 @@ func TestLanesAreSeparate(t *testing.T) {
 		}
 		return it.Sender, nil
 	}
-	for range extraTurnEvery {
+	for range cycleLength {
 		block, err := q.Take(check)
 		if err != nil {
 			t.Fatal(err)
@@ -217,5 +243,5 @@ func TestLanesAreSeparate(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("the revocation is in none of %d blocks", extraTurnEvery)
+	t.Errorf("the revocation is in none of %d blocks", cycleLength)
 }

@@ -43,8 +43,8 @@ type Item struct {
 	Revokes bool   // It has a revocation, which need not take effect.
 
 	Expires ledger.Millis // 0 if only the state can tell whether it has expired
-	// OldestAt names the member that sends the transaction, if it is its account's oldest small or oldest large one in
-	// that member's [Backlog].
+	// OldestAt names the member that sends the transaction, if it is its account's oldest of its lane in that
+	// member's [Backlog].
 	OldestAt string
 }
 
@@ -69,7 +69,7 @@ type Queue struct {
 	leaves  map[ledger.Hash]*flow
 	carried *flow  // the transaction that did not fit into the last block; its sender has paid for it
 	events  uint64 // counts arrivals and extra turns, and so dates them
-	blocks  uint64 // how many blocks in a row have left transactions behind
+	blocks  uint64 // counts the places in the cycle of Take, since the queue was last empty
 
 	urged []urged // at most one for each member, in the order in which the members get their turns
 

@@ -43,6 +43,12 @@ func (x *items) of(sender, shape string) Item {
 		it.Weight = ledger.MaxBlockWeight
 	case "work":
 		it.Work = contract.MaxBlockWork
+	case "ML-DSA revocation":
+		it.Raw = x.zeros[:7800]
+		it.Revokes = true
+	case "RSA revocation":
+		it.Weight = 32
+		it.Revokes = true
 	case "revocation":
 		it.Revokes = true
 	}

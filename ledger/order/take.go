@@ -15,9 +15,16 @@ const (
 	// its organisation's limit, so that a stolen key cannot keep the admins out of the block.
 	accountWaste = 8 * blockCost
 	orgWaste     = 2 * accountWaste
+)
 
-	// extraTurnEvery is the number of blocks from one extra turn to the next.
-	extraTurnEvery = 4
+// While transactions are left behind, the blocks go through a cycle. A block's place in it says what comes first.
+const (
+	longestWaitFirst = iota
+	fairOrderFirst   // The first block has this place. It always has room for a transaction that was carried over.
+	urgedFirst
+	smallLanesFirst
+	heavyKeysFirst // The cycle skips this place while the heavyKeyLane is empty.
+	cycleLength
 )
 
 // A [Check] returns these errors for a transaction that the queue must discard.
@@ -45,30 +52,37 @@ type Source func(Check) ([]Item, error)
 // the next block. A trickle of small transactions could otherwise keep a large one waiting for hundreds of nearly empty
 // blocks.
 //
-// While transactions are left behind, every fourth block begins with an extra turn for the valid transaction that has
-// waited longest. Nothing that arrives later can overtake it, and nothing in its block can make it invalid. Halfway
-// between two such blocks, one of the transactions from [Queue.Urge] gets a turn of the same kind. The block after
-// that begins with the small transactions for which the members wait.
+// While transactions are left behind, the blocks form cycles of four or five. One block of a cycle begins with an extra
+// turn for the valid transaction that has waited longest. Nothing that arrives later can overtake it, and nothing in
+// its block can make it invalid. In another, one of the transactions from [Queue.Urge] gets a turn of the same kind.
+// One or two more begin with the small transactions for which the members wait.
 func (q *Queue) Take(check Check) ([]Item, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := &filling{queue: q, check: check, orgs: map[string]uint64{}, accounts: map[Sender]uint64{}}
 	q.blocks++
-	switch q.blocks % extraTurnEvery {
-	case 0:
+	if q.blocks%cycleLength == heavyKeysFirst && len(q.small[heavyKeyLane].waiting) == 0 {
+		q.blocks++
+	}
+	switch q.blocks % cycleLength {
+	case longestWaitFirst:
 		if err := b.giveExtraTurn(); err != nil {
 			return nil, err
 		}
-	case extraTurnEvery / 2:
+	case urgedFirst:
 		if err := b.giveUrgedTurn(); err != nil {
 			return nil, err
 		}
-	case extraTurnEvery - 1:
+	case smallLanesFirst:
 		if err := b.giveLaneTurn(&q.small[deviceLane], deviceShare); err != nil {
 			return nil, err
 		}
 		clear(b.orgs) // The devices' invalid transactions must not keep their vendor out of the other lane.
 		if err := b.giveLaneTurn(&q.small[registeredLane], blockCost); err != nil {
+			return nil, err
+		}
+	case heavyKeysFirst:
+		if err := b.giveLaneTurn(&q.small[heavyKeyLane], blockCost); err != nil {
 			return nil, err
 		}
 	}
