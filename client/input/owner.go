@@ -16,13 +16,3 @@ func giveTo(f *os.File, was os.FileInfo) (owner, group bool) {
 	group = f.Chown(-1, int(st.Gid)) == nil // Change the group first, while this process still owns the file.
 	return f.Chown(int(st.Uid), -1) == nil, group
 }
-
-// misleadsRoot reports whether this process runs as root, and another user has made the link.
-func misleadsRoot(link os.FileInfo) bool {
-	top, err := os.Stat("/") // In a user namespace, the machine's root has another id than 0.
-	if err != nil || os.Geteuid() != 0 {
-		return false
-	}
-	maker := link.Sys().(*syscall.Stat_t).Uid
-	return maker != 0 && maker != top.Sys().(*syscall.Stat_t).Uid
-}

@@ -5,5 +5,3 @@ package input
 import "os"
 
 func giveTo(*os.File, os.FileInfo) (owner, group bool) { return false, false }
-
-func misleadsRoot(os.FileInfo) bool { return false }

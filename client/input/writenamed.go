@@ -38,13 +38,13 @@ func WriteNamed(path string, data []byte) error {
 }
 
 // WriteThrough atomically replaces a public file with the output of fill. It keeps the file's mode and owner where it
-// can, and follows a symbolic link. Root follows no link of another user. It writes directly to a device or a pipe.
+// can, and follows a symbolic link. It writes directly to a device or a pipe. [durable.RefuseRoot] applies.
 func WriteThrough(path string, fill func(io.Writer) error) error {
+	if err := durable.RefuseRoot(path); err != nil {
+		return err
+	}
 	info, err := os.Lstat(path)
 	isLink := err == nil && info.Mode()&os.ModeSymlink != 0
-	if isLink && misleadsRoot(info) {
-		return fmt.Errorf("%s is another user's link, which root does not follow; run the command as that user", path)
-	}
 	if isLink {
 		info, err = os.Stat(path)
 	}
@@ -99,18 +99,24 @@ func inherit(f *os.File, info os.FileInfo) error {
 }
 
 // WriteEach calls [WriteNamed] for each path that is not empty.
-func WriteEach(files map[string][]byte) (err error) {
+func WriteEach(files map[string][]byte) error {
 	for path, data := range files {
-		if path != "" && err == nil {
-			err = WriteNamed(path, data)
+		if path == "" {
+			continue
+		}
+		if err := WriteNamed(path, data); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // RemoveEmpty removes a file if it is empty. A command that is killed or finds the disk full can leave such a file,
 // which must not make the next run refuse the name.
 func RemoveEmpty(path string) error {
+	if err := durable.RefuseRoot(path); err != nil {
+		return err
+	}
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() > 0 {
 		return nil // Creating the file reports any obstacle.

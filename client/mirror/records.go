@@ -16,6 +16,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -178,6 +179,9 @@ func hookKey(hook string, key []byte) []byte {
 }
 
 func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
+	if err := durable.RefuseRoot(dir); err != nil {
+		return nil, err
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,9 @@ package main
 var folderBugs = []bug{
 	{"root-in-any-folder", "root changes nothing in another user's folder", "programs/cli/rootuser.go",
 		[]edit{{`config == ""`, "true"}}, "e2e/folder", "TestTable/secret_add/root"},
+	{"root-checks-only-links", "root writes no output below another user's directory", "internal/durable/root.go",
+		[]edit{{"(fs.ModeDir|fs.ModeSymlink)", "fs.ModeSymlink"}},
+		"programs/cli/start", "TestRootWritesNothingInAUsersDirectory"},
 	{"root-stays-root", "root writes a node's new keys as the folder's owner", "programs/cli/permission_unix.go",
 		[]edit{{"if info == nil {", "if true {"}}, "e2e/folder", "TestTable/^rotate/root"},
 	{"offline-keys-on-node-disk", "init keeps offline keys off the node's disk", "programs/installation/create.go",

@@ -11,6 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/klauspost/compress/s2"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -68,6 +69,9 @@ type journal struct {
 // openJournal opens or creates the receipts file of a batch. It drops a damaged end, such as a crash or a full disk
 // leaves. It never changes a file that belongs to something else.
 func openJournal(path string, id ledger.BatchID, channel ledger.Hash) (*journal, error) {
+	if err := durable.RefuseRoot(path); err != nil {
+		return nil, err
+	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return nil, err

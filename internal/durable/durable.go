@@ -25,6 +25,9 @@ func WriteFile(name string, data []byte, perm fs.FileMode) error {
 // Write is like WriteFile, but fill streams the content. If fill fails, the old content remains. Concurrent calls for
 // the same name are safe, and the last one to finish wins. A crash may leave a file whose name ends in ".tmp".
 func Write(name string, perm fs.FileMode, fill func(io.Writer) error) error {
+	if err := RefuseRoot(filepath.Dir(name)); err != nil {
+		return err
+	}
 	tmp := name + "." + rand.Text() + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 	if err != nil {
@@ -53,6 +56,9 @@ func fillAndClose(f *os.File, fill func(io.Writer) error) error {
 // WriteFileUnsynced is like WriteFile, but does not wait for the disk. Other processes see the whole file or none, but
 // a power cut may lose it. It suits many small files that can be written again.
 func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
+	if err := RefuseRoot(filepath.Dir(name)); err != nil {
+		return err
+	}
 	tmp := name + ".tmp"
 	if err := os.WriteFile(tmp, data, perm); err != nil {
 		_ = os.Remove(tmp) // A full disk may have left a partial file.
@@ -68,6 +74,9 @@ func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
 // Create writes and syncs a new file. If the file exists, the error wraps fs.ErrExist. A crash may leave the file
 // incomplete, but a failure does not.
 func Create(name string, data []byte, perm fs.FileMode) error {
+	if err := RefuseRoot(filepath.Dir(name)); err != nil {
+		return err
+	}
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 	if err != nil {
 		return err

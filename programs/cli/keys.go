@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/spf13/cobra"
 )
@@ -38,6 +39,9 @@ type GeneratedKey struct {
 // is the value of [TokenFlag].
 func GenerateKeys(token string, files ...NewKeyFile) (keys []GeneratedKey, _ error) {
 	for _, f := range files {
+		if err := durable.RefuseRoot(filepath.Dir(f.Name)); err != nil {
+			return nil, input.Usage(err)
+		}
 		for _, path := range []string{f.Name + ".key", f.Name + ".pub"} {
 			if _, err := os.Lstat(path); err == nil {
 				return nil, input.Usage(fmt.Errorf("%s already exists; no keys were generated", path))

@@ -8,6 +8,8 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // explainPermission returns a sentence with the owner of the path that err was denied access to, and with this
@@ -27,7 +29,7 @@ func explainPermission(err error) string {
 	if err != nil {
 		return ""
 	}
-	owner, _, known := ownerOf(info)
+	owner, _, known := durable.Owner(info)
 	if !known {
 		return ""
 	}
@@ -59,13 +61,13 @@ func OwnDirectory(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	root, _, known := ownerOf(top) // In a user namespace, root has another id than 0.
+	root, _, known := durable.Owner(top) // In a user namespace, root has another id than 0.
 	for path, below := dir, ""; known && path != below; path, below = filepath.Dir(path), path {
 		info, err := os.Lstat(path)
 		if err != nil {
 			return "", err
 		}
-		uid, gid, _ := ownerOf(info)
+		uid, gid, _ := durable.Owner(info)
 		switch mode := info.Mode(); {
 		case uid != os.Geteuid() && uid != root:
 			return "", fmt.Errorf("%s belongs to %s", path, userName(uid))

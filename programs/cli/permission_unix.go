@@ -5,19 +5,11 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"syscall"
-)
 
-// ownerOf returns the user id and the group id of a file.
-func ownerOf(info fs.FileInfo) (uid, gid int, known bool) {
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return 0, 0, false
-	}
-	return int(st.Uid), int(st.Gid), true
-}
+	"github.com/quorate-pki/quorate/internal/durable"
+)
 
 // AsOwner calls work as the user who owns a directory, if this process runs as root. A daemon can then read the files
 // that a command under sudo adds. A daemon that has been taken over also cannot lead root to other files with links.
@@ -27,7 +19,7 @@ func AsOwner(dir string, work func() error) error {
 	if info == nil {
 		return work()
 	}
-	uid, gid, _ := ownerOf(info)
+	uid, gid, _ := durable.Owner(info)
 	ownGID := os.Getegid()
 	if err := become(uid, gid); err != nil {
 		return fmt.Errorf("becoming %s, who owns %s: %w", userName(uid), dir, err)

@@ -39,7 +39,7 @@ func setUpRoot(root *cobra.Command) {
 		if err := refuseRootByConfig(cmd); err != nil {
 			return err
 		}
-		if err := refuseRootByOut(cmd); err != nil {
+		if err := refuseRootByOutput(cmd); err != nil {
 			return err
 		}
 		if err := applyDefaults(cmd); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // This file has the rule that root changes nothing in another user's directory. That user's daemon could not read the
@@ -39,21 +40,19 @@ func refuseRootByConfig(cmd *cobra.Command) error {
 	return RefuseRoot(cmd, filepath.Dir(config))
 }
 
-// refuseRootByOut keeps another user from redirecting root's --out with a link anywhere on the way.
-func refuseRootByOut(cmd *cobra.Command) error {
-	out, _ := cmd.Flags().GetString("out") // Most commands lack the flag.
-	top, err := os.Stat(string(filepath.Separator))
-	if out == "" || err != nil || os.Geteuid() != 0 {
-		return nil
-	}
-	root, _, _ := ownerOf(top)
-	for _, path := range waysTo(out) {
-		info, err := os.Lstat(path)
-		if err != nil || info.Mode()&fs.ModeSymlink == 0 {
+// refuseRootByOutput applies the rule to the flags that name an output, before the command has done anything. Package
+// durable refuses any other output when it is written.
+func refuseRootByOutput(cmd *cobra.Command) error {
+	flags := []string{"out", "offer", "report", "qr", "dir", "export", "nonces", "wallet", "store", "orders",
+		"to-step-ca"}
+	for _, flag := range flags {
+		output, _ := cmd.Flags().GetString(flag) // Most commands lack the flag.
+		if output == "" {
 			continue
 		}
-		if uid, _, _ := ownerOf(info); uid != 0 && uid != root {
-			return RefuseRoot(cmd, path)
+		path, info := durable.OtherOwner(output)
+		if info != nil {
+			return refusalOfRoot(cmd, path, info)
 		}
 	}
 	return nil
@@ -66,7 +65,11 @@ func RefuseRoot(cmd *cobra.Command, dir string) error {
 	if info == nil {
 		return nil
 	}
-	uid, _, _ := ownerOf(info)
+	return refusalOfRoot(cmd, path, info)
+}
+
+func refusalOfRoot(cmd *cobra.Command, path string, info fs.FileInfo) error {
+	uid, _, _ := durable.Owner(info)
 	name := fmt.Sprint("#", uid)
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
 		name = u.Username
@@ -84,45 +87,11 @@ func RefuseRoot(cmd *cobra.Command, dir string) error {
 // the directory itself, one above it, a link on the way, or a folder's state, state/node or offline. The directory need
 // not exist. The FileInfo is nil if there is no such path.
 func OtherOwner(dir string) (string, fs.FileInfo) {
-	top, err := os.Stat(string(filepath.Separator))
-	if err != nil || os.Geteuid() != 0 {
-		return "", nil
-	}
-	root, _, _ := ownerOf(top) // In a user namespace, the machine's root has another id than 0.
 	for _, part := range []string{".", "state", "state/node", "offline"} {
-		for _, path := range waysTo(filepath.Join(dir, part)) {
-			info, err := os.Lstat(path)
-			if err != nil {
-				continue // The command cannot get through this path either.
-			}
-			if uid, _, _ := ownerOf(info); uid != 0 && uid != root {
-				return path, info
-			}
+		path, info := durable.OtherOwner(filepath.Join(dir, part))
+		if info != nil {
+			return path, info
 		}
 	}
 	return "", nil
-}
-
-// waysTo returns a path and all directories above it, followed by the same for the target of each link among them.
-func waysTo(start string) (paths []string) {
-	const maxLinks = 40 // Linux follows no more.
-	if abs, err := filepath.Abs(start); err == nil {
-		start = abs
-	}
-	starts := []string{start}
-	for i := 0; i < len(starts) && i <= maxLinks; i++ {
-		for path := starts[i]; path != filepath.Dir(path); path = filepath.Dir(path) {
-			paths = append(paths, path)
-			target, err := os.Readlink(path)
-			if err != nil {
-				continue
-			}
-			if !filepath.IsAbs(target) {
-				parent, _ := filepath.EvalSymlinks(filepath.Dir(path)) // Readlink has just passed through it.
-				target = filepath.Join(parent, target)
-			}
-			starts = append(starts, target)
-		}
-	}
-	return paths
 }

@@ -22,6 +22,9 @@ type output struct {
 }
 
 func create(path string, mode fs.FileMode) (*output, error) {
+	if err := durable.RefuseRoot(path); err != nil {
+		return nil, input.Usage(err)
+	}
 	info, err := os.Lstat(path)
 	o := &output{path: path, direct: err == nil && !info.Mode().IsRegular()}
 	if err := input.CheckNotPrivateKey(path); err != nil {

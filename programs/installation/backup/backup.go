@@ -49,6 +49,9 @@ type Written struct {
 // be running. Write reads the file back, and fails if a file that a restore needs is missing or damaged. If Write
 // fails, it leaves no file.
 func Write(ctx context.Context, config, to string, now time.Time) (*Written, error) {
+	if err := durable.RefuseRoot(to); err != nil {
+		return nil, err
+	}
 	cfg, err := installation.ReadForBackup(config)
 	if err != nil {
 		return nil, err
