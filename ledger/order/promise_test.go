@@ -168,7 +168,7 @@ func (s *simulation) upTo(d time.Duration) time.Duration {
 func (s *simulation) clock(m *simMember) time.Time { return s.now.Add(m.skew) }
 func (s *simulation) anyHonest() *simMember        { return s.honest[s.rng.IntN(len(s.honest))] }
 
-func (s *simulation) ignores(m *simMember, other string) bool {
+func (s *simulation) excludes(m *simMember, other string) bool {
 	return slices.Contains(m.rotation.out, other) && !s.clock(m).Before(m.rotation.from)
 }
 
@@ -281,7 +281,7 @@ func (s *simulation) tick(m *simMember) {
 	m.rotation.step(now, observation{members: s.names, faults: len(s.names) - s.quorum, term: m.term, leader: m.leader,
 		requested: m.requests.Continue(now)})
 	if m.leader == m.name && slices.Contains(m.rotation.out, m.name) && !slices.Equal(before, m.rotation.out) {
-		if to := s.anyHonest(); !slices.Contains(m.rotation.out, to.name) && !s.ignores(to, m.name) {
+		if to := s.anyHonest(); !slices.Contains(m.rotation.out, to.name) && !s.excludes(to, m.name) {
 			s.campaign(to, true)
 		}
 	}
@@ -317,9 +317,9 @@ func (s *simulation) follow(m *simMember, leader string, term uint64) {
 func (s *simulation) campaign(m *simMember, handover bool) {
 	votes, term := s.helpers(), m.term
 	for _, v := range s.honest {
-		if v == m || !s.ignores(v, m.name) && (v.leader == "" || handover) && v.term <= m.term {
+		if v == m || !s.excludes(v, m.name) && (v.leader == "" || handover) && v.term <= m.term {
 			votes++
-		} else if !s.ignores(v, m.name) && !s.ignores(m, v.name) {
+		} else if !s.excludes(v, m.name) && !s.ignores(m, v.name) {
 			term = max(term, v.term)
 		}
 	}
@@ -339,7 +339,7 @@ func (s *simulation) campaign(m *simMember, handover bool) {
 // heartbeat makes the members follow a leader unless they ignore it, and returns how many do.
 func (s *simulation) heartbeat(leader string, term uint64) (followers int) {
 	for _, m := range s.honest {
-		if m.name == leader || !s.ignores(m, leader) && m.term <= term {
+		if m.name == leader || !s.excludes(m, leader) && m.term <= term {
 			s.follow(m, leader, term)
 			followers++
 		}
@@ -350,7 +350,7 @@ func (s *simulation) heartbeat(leader string, term uint64) (followers int) {
 func (s *simulation) lead(m *simMember) {
 	followers := s.heartbeat(m.name, m.term) + s.helpers()
 	higher := slices.ContainsFunc(s.honest, func(v *simMember) bool {
-		return v.term > m.term && !s.ignores(v, m.name) && !s.ignores(m, v.name)
+		return v.term > m.term && !s.excludes(v, m.name) && !s.ignores(m, v.name)
 	})
 	if higher || 2*followers <= len(s.names) {
 		s.follow(m, "", m.term)
@@ -394,7 +394,7 @@ func (s *simulation) misbehave(name string) {
 	if s.tactics["false requests"] {
 		s.request(s.anyHonest(), name, s.now.Add(s.upTo(time.Minute)-30*time.Second), nil)
 	}
-	if victim := s.anyHonest(); s.tactics["new terms"] && s.rng.IntN(2) == 0 && !s.ignores(victim, name) {
+	if victim := s.anyHonest(); s.tactics["new terms"] && s.rng.IntN(2) == 0 && !s.excludes(victim, name) {
 		s.follow(victim, "", term+1)
 		return
 	}
