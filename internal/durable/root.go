@@ -15,8 +15,8 @@ func RefuseRoot(path string) error {
 	if info == nil {
 		return nil
 	}
-	return fmt.Errorf("%s belongs to another user, and root changes nothing there; "+
-		"use a directory of root's, or run as that user", foreign)
+	return fmt.Errorf("%s belongs to another user, and root changes nothing there; use a directory of root's, or run as that user",
+		foreign)
 }
 
 // OtherOwner returns a directory or a link through which another user controls a path, if this process runs as root.
