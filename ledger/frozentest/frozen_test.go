@@ -37,6 +37,7 @@ var digests = map[string]string{
 	"11-repairs.zst":                "570750a43890c9998bfd796e45d902017f04b491c0c79ac9a1d8451fa86177d4",
 	"12-quorum-clock-reset.zst":     "8c99636f7e9dffa4fcf30ff379563fefdb65c9f664824027f8be3648b6189a7d",
 	"13-delays-after-a-reset.zst":   "7b15dededc58fd2ba14d2db22bb8f999e7e28dfffd98892b8d171d29c8849733",
+	"14-mutants.zst":                "e8d5f81a9760ca3beb31acf25e1d9637064ccd34837e929bc2c6c3a86e879846",
 }
 
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
@@ -55,6 +56,7 @@ var charges = map[string]string{
 	"11-repairs.zst":                "93203b33ac6dd908d0c32e21008ee2c6c29325f8abd17b0f017dfd4b42518cbf",
 	"12-quorum-clock-reset.zst":     "448e2d0372dbdb34a48ad2dc3dcca22e5edf1511bfe41268ea6036e4a073ab68",
 	"13-delays-after-a-reset.zst":   "6e566dba2ea047b9fda3ac771c6d54ad59d6c3737b3abf749382f72e0e99fd37",
+	"14-mutants.zst":                "f5e815759e10c427e95d9b41b030810138c1f94aca893fd60c60fb64343b9f26",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
