@@ -10,6 +10,8 @@ var frozenBugs = []bug{
 		"countChoice(r.proposals[index], m, ledger.Approve) >= uint64(len(m.Members))-m.Quorum"),
 	frozen("allowance-tolerance", "padding is tolerated only up to twice the allowance",
 		"ledger/state/allowance.go", "b.used < 2*b.limit", "b.used < 3*b.limit"),
+	frozen("proposer-always-pays", "a proposer pays only for a block with a transaction that has no log entry",
+		"ledger/state/fold.go", "len(e.Unlogged) > 0", "len(e.Unlogged) >= 0"),
 	frozen("suspend-without-right", "a line key needs the right to suspend",
 		"ledger/state/authority.go", "line.Line.Rights&ledger.RightSuspend != 0", "line.Line.Rights != 0"),
 	frozen("batch-extra-signer", "only admins sign a batch besides its uploader",

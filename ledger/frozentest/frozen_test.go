@@ -43,20 +43,20 @@ var digests = map[string]string{
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
 // does not cover those counts, so a wrong charge would otherwise show only in the block that reaches a limit.
 var charges = map[string]string{
-	"01-first.zst":                  "0b5b11bf2d879cbf34aa2b999b4d8cdd4f6ed9df5d22a1a613e8e1c3d3ccd436",
-	"02-facts-and-names.zst":        "5e360ae53bf1064de31a381ccd1ea9a0be0c6e2ce2475b7ba9129ca67d0ee509",
+	"01-first.zst":                  "f8ff62e12cf143a475c77fb4e56e53ad2a812e68922ecfe2efd4400cd37cc427",
+	"02-facts-and-names.zst":        "ffc3c6c2c5c5927f9277e210d8d180ffbe59cdeb923281104771e5c1075378b0",
 	"03-foreign-appointment.zst":    "a249e3a6a06bf8e8e9936d12dc659fe776720234bbb9c478f315b5ebd932644d",
-	"04-imports-and-thresholds.zst": "01fd9f33f95e1dff3a558587c9352633f05d0f831a9fdeb22fa8871a00c2c3cc",
-	"05-stopped-keys.zst":           "089be28f82559ee7dd000ee5733a2ac821c24567e896db88441c45d0781e041b",
-	"06-stolen-keys.zst":            "9b37f5ce2603a2d0bd2792edb48f30ea85fc91c6c237759b71c53e1642ed5748",
+	"04-imports-and-thresholds.zst": "3d53b11afd90bd1097a8c4772838c22cdf88303757609ae96ba3841a7510dfbb",
+	"05-stopped-keys.zst":           "9e9c9c853dd38a9baf0b77278e28d65d021ad301d7a957f84895e2854596ea6f",
+	"06-stolen-keys.zst":            "b82cf2c3347d0322ce667e1053fa7d870694992f012b4e869df75446c788545e",
 	"07-later-revocations.zst":      "71cea6080641ec3e7f65c2ce47fde9673b51ceed93689ff08a7e8cb767f4f2d6",
-	"08-ended-certificates.zst":     "423a9ef4ab6faf6295a40c6934d97d92c41a6cf8f3c4754e9e0816aaa54a3cc5",
+	"08-ended-certificates.zst":     "126ef068a77a335fd92801d606e3a960eac3d9a17c9ec05e412d899160523da0",
 	"09-second-thief.zst":           "3ddb02bb26e52d7040c8aa3f78c985574296a539940c1e1d345f949dd138440b",
 	"10-names-and-admins.zst":       "70cc03a8e35d8a5946b5ab187029e5427d28e9b1ff928dc6c673cb5fd8231371",
-	"11-repairs.zst":                "93203b33ac6dd908d0c32e21008ee2c6c29325f8abd17b0f017dfd4b42518cbf",
+	"11-repairs.zst":                "cd57922cf32ab67c83aece77e1058ebaf64cb6110bc483cc4dcae7a797075dfb",
 	"12-quorum-clock-reset.zst":     "448e2d0372dbdb34a48ad2dc3dcca22e5edf1511bfe41268ea6036e4a073ab68",
 	"13-delays-after-a-reset.zst":   "6e566dba2ea047b9fda3ac771c6d54ad59d6c3737b3abf749382f72e0e99fd37",
-	"14-mutants.zst":                "f5e815759e10c427e95d9b41b030810138c1f94aca893fd60c60fb64343b9f26",
+	"14-mutants.zst":                "0b901e903a5dd4c4aaacc6a4f7f1c9b9255533c5421b71d561ba04c1d5317623",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
@@ -152,6 +152,7 @@ func execute(t *testing.T, blocks []Block, seen coverage) string {
 		}
 		after[i+1] = x.State
 		writeCounts(t, charged, x.State.Writes())
+		writeProposerCounts(charged, x.State.Channel().Wasted)
 		// A member that catches up applies the entries without validating them, and must arrive at the same state.
 		folded, err := state.Fold(parent, x.Entries)
 		if err != nil || !maps.EqualFunc(folded.Writes(), x.State.Writes(), bytes.Equal) {
@@ -172,6 +173,14 @@ func writeCounts(t *testing.T, w io.Writer, writes map[string][]byte) {
 			t.Fatal(err)
 		}
 		fmt.Fprintln(w, key, u.Published, u.Suspended, u.Total, u.Work, u.Bytes.Used)
+	}
+}
+
+// writeProposerCounts writes what each proposer has been charged for transactions without a log entry.
+func writeProposerCounts(w io.Writer, wasted map[ledger.Hash]record.ByteCount) {
+	compare := func(a, b ledger.Hash) int { return bytes.Compare(a[:], b[:]) }
+	for _, proposer := range slices.SortedFunc(maps.Keys(wasted), compare) {
+		fmt.Fprintf(w, "%x %d\n", proposer[:], wasted[proposer].Used)
 	}
 }
 
