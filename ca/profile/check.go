@@ -21,14 +21,35 @@ func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
 
 // checkStrictly applies every field of the profile at a time in seconds.
 func (p *Profile) checkStrictly(c *Certificate, now int64, g Grant) error {
-	for _, err := range []*reason.Error{
-		p.key(c, g), p.subject(c), p.dates(c, now, true), p.extensions(c), p.keyUsage(c), p.extendedKeyUsage(c),
-		p.names(c),
-		p.commonName(c), p.email(c), p.networkFunction(c),
-	} {
-		if err != nil {
-			return err
-		}
+	if err := p.key(c, g); err != nil {
+		return err
+	}
+	if err := p.subject(c); err != nil {
+		return err
+	}
+	if err := p.dates(c, now, true); err != nil {
+		return err
+	}
+	if err := p.extensions(c); err != nil {
+		return err
+	}
+	if err := p.keyUsage(c); err != nil {
+		return err
+	}
+	if err := p.extendedKeyUsage(c); err != nil {
+		return err
+	}
+	if err := p.names(c); err != nil {
+		return err
+	}
+	if err := p.commonName(c); err != nil {
+		return err
+	}
+	if err := p.email(c); err != nil {
+		return err
+	}
+	if err := p.networkFunction(c); err != nil {
+		return err
 	}
 	return nil
 }

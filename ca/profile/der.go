@@ -73,7 +73,8 @@ func (d *der) element() (tag byte, content, whole []byte) {
 		return 0, nil, nil
 	}
 	whole = in[: header+n : header+n]
-	d.rest, d.at = in[header+n:], d.at+header+n
+	d.rest = in[header+n:]
+	d.at += header + n
 	return tag, whole[header:], whole
 }
 
@@ -158,7 +159,8 @@ func (d *der) end() {
 func (d *der) close(outer *der) {
 	d.end()
 	if d.err != nil && outer.err == nil {
-		outer.err, outer.rest = d.err, nil
+		outer.err = d.err
+		outer.rest = nil
 	}
 }
 

@@ -80,7 +80,8 @@ func (u KeyUsage) list() string {
 // describeConstraints explains how a basicConstraints value differs from the required empty sequence.
 func describeConstraints(whole []byte) string {
 	var c Certificate
-	if c.constraints(&der{rest: whole, lax: true}); c.isCA {
+	c.constraints(&der{rest: whole, lax: true})
+	if c.isCA {
 		return "CA:TRUE"
 	}
 	return fmt.Sprintf("basicConstraints is encoded as %x, not as 3000", whole)

@@ -47,21 +47,25 @@ func (c *Certificate) each(list *der, read func(oid OID, critical bool, value *d
 	value := new(der) // read makes it escape, so all extensions share one
 	for list.err == nil && len(list.rest) > 0 {
 		e := list.inside(tagSequence)
-		oid, critical := e.oid(), false
+		oid := e.oid()
+		critical := false
 		if len(e.rest) > 0 && e.rest[0] == tagBoolean {
 			critical = e.boolean()
 		}
 		*value = e.content(tagOctetString)
-		if e.end(); e.err == nil && seen[oid] {
+		e.end()
+		if e.err == nil && seen[oid] {
 			e.fail(reason.ExtensionDuplicate, "%s", describe(oid))
 		}
-		if e.close(list); list.err != nil {
+		e.close(list)
+		if list.err != nil {
 			return
 		}
 		seen[oid] = true
 		c.Extensions = append(c.Extensions, oid)
 		read(oid, critical, value)
-		if value.end(); value.err != nil {
+		value.end()
+		if value.err != nil {
 			value.err = reason.New(value.err.Code, "%s: %s", describe(oid), value.err.Detail)
 		}
 		value.close(list)
@@ -75,7 +79,8 @@ func (c *Certificate) extension(oid OID, critical bool, value *der) {
 	case extAKI:
 		c.authorityKeyIdentifier(value, critical)
 	case extKeyUsage:
-		c.KeyUsage, c.keyUsageCritical = KeyUsage(value.flags()), critical
+		c.KeyUsage = KeyUsage(value.flags())
+		c.keyUsageCritical = critical
 	case extEKU:
 		c.extendedKeyUsage(value)
 	case extBasicConstraints:
@@ -85,7 +90,8 @@ func (c *Certificate) extension(oid OID, critical bool, value *der) {
 		c.alternativeNames(value)
 	case extNFTypes:
 		// Only profiles that allow this extension parse it.
-		c.nfTypes, c.nfTypesCritical = value.rest, critical
+		c.nfTypes = value.rest
+		c.nfTypesCritical = critical
 		value.rest = nil
 	default:
 		value.rest = nil // skipped, because no profile allows it
@@ -143,7 +149,8 @@ func (c *Certificate) alternativeNames(value *der) {
 		if s.err != nil {
 			break
 		}
-		kind, name := SANKind(tag&0x1f), string(content)
+		kind := SANKind(tag & 0x1f)
+		name := string(content)
 		switch {
 		case tag&0xc0 != tagContext || kind > lastSANKind || (kind == SANDNS && tag != tagContext|byte(SANDNS)):
 			s.fail(reason.DERTag, "%#02x where an alternative name belongs at byte %d", tag, at)

@@ -23,10 +23,12 @@ func (n otherName) hardwareModule() (hwType OID, serial []byte, err *reason.Erro
 	}
 	value := d.inside(tagConstructed)
 	module := value.inside(tagSequence)
-	hwType, serial = module.oid(), module.take(tagOctetString)
+	hwType = module.oid()
+	serial = module.take(tagOctetString)
 	module.close(value)
 	value.close(d)
-	if d.end(); d.err != nil {
+	d.end()
+	if d.err != nil {
 		return "", nil, reason.New(reason.HardwareModule, "%v", d.err)
 	}
 	return hwType, serial, nil

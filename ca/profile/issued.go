@@ -25,10 +25,13 @@ import (
 // which must not change.
 func ParseIssued(raw []byte) (*Certificate, error) {
 	c, err := parse(raw, true)
-	if err == nil && c.notAnIdentity != nil {
+	if err != nil {
+		return nil, err
+	}
+	if c.notAnIdentity != nil {
 		return nil, c.notAnIdentity
 	}
-	return c, err
+	return c, nil
 }
 
 // Read reads a certificate that may have been published. It is like Parse if the issuer equals the subject. Otherwise
@@ -64,7 +67,8 @@ func (a *Authority) KeyID() []byte { return a.subjectKeyID }
 // one. NamesIssuer does not verify the signature.
 func (c *Certificate) NamesIssuer(subject, keyID []byte) *reason.Error {
 	if !bytes.Equal(c.Issuer, subject) {
-		issuer, ca := FormatName(c.Issuer), FormatName(subject)
+		issuer := FormatName(c.Issuer)
+		ca := FormatName(subject)
 		if issuer == ca {
 			return reason.New(reason.IssuerName, "the issuer %s is encoded differently in the CA's certificate", issuer)
 		}
@@ -116,13 +120,29 @@ func skipRest(oid OID, critical bool, value *der) {
 // checkIssued is Check for a certificate that a CA issued. The CA chooses lifetimes, usages and extensions. The ledger
 // validates only what it depends on: strong keys, the names, and that the certificate cannot act for its CA.
 func (p *Profile) checkIssued(c *Certificate, now int64, g Grant) error {
-	for _, err := range []*reason.Error{
-		c.notAnIdentity, c.strongKeys(g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c),
-		p.issuedNames(c), p.networkFunction(c),
-	} {
-		if err != nil {
-			return err
-		}
+	if c.notAnIdentity != nil {
+		return c.notAnIdentity
+	}
+	if err := c.strongKeys(g); err != nil {
+		return err
+	}
+	if err := p.subject(c); err != nil {
+		return err
+	}
+	if err := p.dates(c, now, false); err != nil {
+		return err
+	}
+	if err := c.endEntity(); err != nil {
+		return err
+	}
+	if err := p.issuedPurpose(c); err != nil {
+		return err
+	}
+	if err := p.issuedNames(c); err != nil {
+		return err
+	}
+	if err := p.networkFunction(c); err != nil {
+		return err
 	}
 	return nil
 }

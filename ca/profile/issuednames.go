@@ -1,7 +1,6 @@
 package profile
 
 import (
-	"cmp"
 	"encoding/hex"
 	"slices"
 	"strings"
@@ -90,7 +89,8 @@ func (c *Certificate) SerialHasPrefix(prefix string) bool {
 // WithSerial returns a copy of c that has another device serial.
 func (c *Certificate) WithSerial(serial string) *Certificate {
 	named := *c
-	named.DeviceSerial, named.serialFromHost = serial, false
+	named.DeviceSerial = serial
+	named.serialFromHost = false
 	return &named
 }
 
@@ -122,7 +122,13 @@ func (c *Certificate) identify(subject []attribute) error {
 	if v := values[oidOrganizationName]; len(v) == 1 {
 		c.organisation = []byte(v[0])
 	}
-	if err := cmp.Or(c.commonNameHosts(values[oidCommonName]), c.alternativeHosts(), c.findSerial(values)); err != nil {
+	if err := c.commonNameHosts(values[oidCommonName]); err != nil {
+		return err
+	}
+	if err := c.alternativeHosts(); err != nil {
+		return err
+	}
+	if err := c.findSerial(values); err != nil {
 		return err
 	}
 	if c.DeviceSerial != "" && !ValidIssuedSerial(c.DeviceSerial) {
@@ -140,13 +146,16 @@ func ValidIssuedSerial(s string) bool {
 
 // findSerial sets the device serial in the order that ParseIssued documents.
 func (c *Certificate) findSerial(subject map[OID][]string) *reason.Error {
-	serials, uids, names, module := subject[oidSerialNumber], subject[oidUserID], subject[oidCommonName],
-		c.moduleSerial()
+	serials := subject[oidSerialNumber]
+	uids := subject[oidUserID]
+	names := subject[oidCommonName]
+	module := c.moduleSerial()
 	switch {
 	case len(serials) > 1:
 		return reason.New(reason.DeviceSerialTwice, "%q and %q", serials[0], serials[1])
 	case len(serials) == 1:
-		c.DeviceSerial, c.serial = serials[0], []byte(serials[0])
+		c.DeviceSerial = serials[0]
+		c.serial = []byte(serials[0])
 	case c.isNF():
 	case len(uids) == 1:
 		c.DeviceSerial = uids[0]
@@ -154,7 +163,8 @@ func (c *Certificate) findSerial(subject map[OID][]string) *reason.Error {
 		c.DeviceSerial = string(module)
 	case len(names) > 0:
 		name := names[len(names)-1] // the most specific one, as in CN=Devices, CN=ACME-1
-		if c.DeviceSerial = name; looksLikeHost(name) {
+		c.DeviceSerial = name
+		if looksLikeHost(name) {
 			c.serialOfHost(name)
 		}
 	case len(module) > 0:
@@ -167,7 +177,8 @@ func (c *Certificate) findSerial(subject map[OID][]string) *reason.Error {
 
 func (c *Certificate) serialOfHost(host string) {
 	label, _, _ := strings.Cut(strings.Trim(host, " "), ".")
-	c.DeviceSerial, c.serialFromHost = strings.ToUpper(label), true
+	c.DeviceSerial = strings.ToUpper(label)
+	c.serialFromHost = true
 }
 
 // moduleSerial returns the hwSerialNum of the first hardwareModuleName, or nil.

@@ -159,7 +159,8 @@ func (k *PublicKey) edwards() *reason.Error {
 func (k *PublicKey) modulus(set keySet) *reason.Error {
 	d := &der{rest: k.Raw}
 	seq := d.inside(tagSequence)
-	n, e := seq.integer(), seq.integer()
+	n := seq.integer()
+	e := seq.integer()
 	seq.close(d)
 	d.end()
 	if d.err != nil {
@@ -181,6 +182,7 @@ func (k *PublicKey) modulus(set keySet) *reason.Error {
 	if flaw := flawedModulus(m); flaw != "" {
 		return reason.New(reason.KeyWeak, "RSA modulus %s", flaw)
 	}
-	k.rsa, k.factored = &rsa.PublicKey{N: m, E: int(exponent.Int64())}, closePrimes(m)
+	k.rsa = &rsa.PublicKey{N: m, E: int(exponent.Int64())}
+	k.factored = closePrimes(m)
 	return nil
 }

@@ -58,7 +58,8 @@ func pssAlgorithm(d *der) SigAlg {
 	trailer, hasTrailer := params.optional(tagConstructed | 3)
 	params.close(d)
 	d.end()
-	oid, maskOID := hash.oid(), mask.oid()
+	oid := hash.oid()
+	maskOID := mask.oid()
 	maskHash := mask.inside(tagSequence)
 	if d.err != nil || maskOID != oidMGF1 || maskHash.oid() != oid || !hash.noParameters() ||
 		!maskHash.noParameters() ||

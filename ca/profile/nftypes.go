@@ -32,7 +32,8 @@ func (c *Certificate) readNFTypes() ([]string, *reason.Error) {
 		types = append(types, string(list.take(tagIA5String)))
 	}
 	list.close(d)
-	if d.end(); d.err != nil {
+	d.end()
+	if d.err != nil {
 		return nil, reason.New(reason.NFTypesForm, "%v", d.err)
 	}
 	if len(types) == 0 {

@@ -92,15 +92,18 @@ func validOID(c []byte) bool {
 	if len(c) == 0 || c[len(c)-1] >= 0x80 {
 		return false
 	}
-	arc, first := uint64(0), true
+	arc := uint64(0)
+	first := true
 	for _, b := range c {
 		if first && b == 0x80 {
 			return false
 		}
-		if arc = arc<<7 | uint64(b&0x7f); arc >= 1<<31 {
+		arc = arc<<7 | uint64(b&0x7f)
+		if arc >= 1<<31 {
 			return false
 		}
-		if first = b < 0x80; first {
+		first = b < 0x80
+		if first {
 			arc = 0
 		}
 	}
@@ -149,7 +152,8 @@ func (o OID) largeString() string {
 	if !wellFormedOID([]byte(o)) || o[0] >= 0x80 {
 		return "invalid"
 	}
-	text, arc := o[:1].String(), new(big.Int)
+	text := o[:1].String()
+	arc := new(big.Int)
 	for _, b := range []byte(o[1:]) {
 		arc.Lsh(arc, 7).Or(arc, big.NewInt(int64(b&0x7f)))
 		if b < 0x80 {

@@ -20,10 +20,12 @@ const OperatorName = "operator"
 // iPAddress.
 func ParseOperator(raw []byte) (*Certificate, error) {
 	c, err := parse(raw, true)
-	if err == nil {
-		c.DeviceSerial, c.serialFromHost = string(c.serial), false
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	c.DeviceSerial = string(c.serial)
+	c.serialFromHost = false
+	return c, nil
 }
 
 // CheckOperator validates a certificate that an operator's CA issued, at a block time in ms since 1970 UTC, and returns
@@ -47,7 +49,9 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 	}
 	if slices.Contains(c.Extensions, extNFTypes) { // a network function or SEPP (3GPP TS 33.310 clause 6.1.3c)
 		p.Extensions = append(p.Extensions, extNFTypes)
-		p.HomeDomain, p.Instance, p.NFTypes = true, true, true
+		p.HomeDomain = true
+		p.Instance = true
+		p.NFTypes = true
 	}
 	if err := p.checkStrictly(c, int64(blockTime/1000), Grant{}); err != nil {
 		return nil, err

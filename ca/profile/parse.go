@@ -120,7 +120,8 @@ func (c *Certificate) outer() (at int, algorithm []byte, err error) {
 	if len(signature) < 2 || signature[0] != 0 {
 		return 0, nil, reason.New(reason.SignatureForm, "")
 	}
-	c.Signature, c.TBSHash = signature[1:], sha256.Sum256(c.TBS)
+	c.Signature = signature[1:]
+	c.TBSHash = sha256.Sum256(c.TBS)
 	return at, algorithm, nil
 }
 
@@ -183,7 +184,8 @@ func (c *Certificate) signed(at int, outerAlgorithm []byte) error {
 	if err != nil {
 		return err
 	}
-	c.Key, c.KeyBits = key, key.Raw
+	c.Key = key
+	c.KeyBits = key.Raw
 	c.SigAlg = c.sigAlg(algorithm)
 	if c.issued {
 		return c.identify(subject)
@@ -263,7 +265,8 @@ func (c *Certificate) algorithm(d *der) []byte {
 // validity reads notBefore and notAfter.
 func (c *Certificate) validity(t *der) {
 	v := t.inside(tagSequence)
-	c.NotBefore, c.NotAfter = v.time(), v.time()
+	c.NotBefore = v.time()
+	c.NotAfter = v.time()
 	v.close(t)
 	if t.err == nil && c.NotAfter <= c.NotBefore {
 		t.fail(reason.TimeOrder, "notBefore is %s, notAfter is %s", date(c.NotBefore), date(c.NotAfter))

@@ -112,7 +112,8 @@ func (k *PublicKey) verifyECDSA(hash, sig []byte) bool {
 func strictECDSA(sig []byte) bool {
 	d := &der{rest: sig}
 	seq := d.inside(tagSequence)
-	r, s := seq.integer(), seq.integer()
+	r := seq.integer()
+	s := seq.integer()
 	seq.close(d)
 	d.end()
 	return d.err == nil && r[0] < 0x80 && s[0] < 0x80
@@ -138,7 +139,9 @@ func (a Algorithm) ToCOSE(sig []byte) ([]byte, error) {
 		return sig, nil
 	}
 	var r, s big.Int
-	in, seq, size := cryptobyte.String(sig), cryptobyte.String(nil), a.SignatureSize/2
+	in := cryptobyte.String(sig)
+	var seq cryptobyte.String
+	size := a.SignatureSize / 2
 	if !in.ReadASN1(&seq, asn1.SEQUENCE) || !in.Empty() || !seq.ReadASN1Integer(&r) || !seq.ReadASN1Integer(&s) ||
 		!seq.Empty() ||
 		r.Sign() <= 0 || s.Sign() <= 0 || r.BitLen() > 8*size || s.BitLen() > 8*size {

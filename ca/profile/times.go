@@ -57,8 +57,12 @@ func parseTimestamp(s string) (int64, bool) {
 		}
 		return n
 	}
-	year, month, day := field(0, 4), field(4, 6), field(6, 8)
-	hour, minute, second := field(8, 10), field(10, 12), field(12, 14)
+	year := field(0, 4)
+	month := field(4, 6)
+	day := field(6, 8)
+	hour := field(8, 10)
+	minute := field(10, 12)
+	second := field(12, 14)
 	if month < 1 || month > 12 || day < 1 || day > daysIn(year, month) || hour > 23 || minute > 59 || second > 59 {
 		return 0, false
 	}

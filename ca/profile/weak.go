@@ -40,7 +40,8 @@ func closePrimes(n *big.Int) bool {
 	if rest.Cmp(n) == 0 {
 		return true
 	}
-	one, step := big.NewInt(1), new(big.Int)
+	one := big.NewInt(1)
+	step := new(big.Int)
 	a.Add(a, one)
 	rest.Mul(a, a).Sub(rest, n)
 	for range fermatRounds {
@@ -77,7 +78,8 @@ func powerOf65537(x, prime int64) bool {
 		if y == x {
 			return true
 		}
-		if y = y * 65537 % prime; y == 1 {
+		y = y * 65537 % prime
+		if y == 1 {
 			return false
 		}
 	}

@@ -61,7 +61,8 @@ func (s SigAlg) weight(size int) (weight uint64) {
 		if !s.fits(a.Kind) {
 			continue
 		}
-		if weight = a.weight(size); size <= a.SignatureSize+framing {
+		weight = a.weight(size)
+		if size <= a.SignatureSize+framing {
 			break
 		}
 	}
