@@ -17,7 +17,7 @@ import (
 // badEdits turn the node into a release with two mistakes, which execute some revocations differently.
 var badEdits = []struct{ file, from, to string }{
 	// It refuses the reason "unspecified", because its author forgot to gate that rule by the protocol version.
-	{"ledger/state/statuschange.go", "s.channel.ProtocolVersion >= versionRehearsal && ", ""},
+	{"ledger/state/upgrade.go", "s.channel.ProtocolVersion >= versionRehearsal && ", ""},
 	// It lets a line key revoke a certificate.
 	{"ledger/state/authority.go", "{suspend: true},", "{revoke: certificateReasons, suspend: true},"},
 	{"internal/release/release.go", "name := Version", `name := Version + "-bad"`},

@@ -3,7 +3,7 @@ package main
 // stateBugs are the bugs planted in ledger/state.
 var stateBugs = []bug{
 	{"advance-ignores-key", "a key that is revoked in advance never has a good certificate", "ledger/state/advance.go",
-		[]edit{{"s.certificate.Status, s.key.Status", "s.certificate.Status, s.certificate.Status"}},
+		[]edit{{"key := s.key.Status", "key := s.certificate.Status"}},
 		"ledger/state", "TestAdvanceRevocationClaimsNoSerial"},
 	{"advance-of-published", "a status in advance is refused if it would leave a certificate good",
 		"ledger/state/advance.go", []edit{{"	s.certificate.Used = true\n", ""}},

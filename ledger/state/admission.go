@@ -35,9 +35,13 @@ func parseAdmission(rec record.Admission) (*Admission, error) {
 func (s *State) loadAdmission() error {
 	var rec record.Admission
 	ok, err := s.records.get(record.KindAdmission, nil, &rec)
-	if ok && err == nil {
-		s.registry.admission, err = parseAdmission(rec)
+	if err != nil {
+		return err
 	}
+	if !ok {
+		return nil
+	}
+	s.registry.admission, err = parseAdmission(rec)
 	return err
 }
 
@@ -56,7 +60,10 @@ func (s *State) afterDue(now ledger.Millis) (*State, error) {
 	for _, p := range s.registry.proposals {
 		if p.State == ledger.ProposalWaiting && p.Due() <= now {
 			val, err := s.dryValidator(now, nil)
-			return val.fold.st, err
+			if err != nil {
+				return nil, err
+			}
+			return val.fold.st, nil
 		}
 	}
 	return s, nil

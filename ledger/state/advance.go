@@ -17,7 +17,8 @@ import (
 
 // validateAdvanceStatus validates a revocation or a suspension in advance.
 func validateAdvanceStatus(val *validator, op *operation, a *ledger.AdvanceStatus) (*outcome, error) {
-	s, c := val.fold.st, a.Change()
+	s := val.fold.st
+	c := a.Change()
 	switch {
 	case !s.registry.enoughAdmins(a.Owner, op.tx.Tx.Signers):
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
@@ -35,10 +36,11 @@ func validateAdvanceStatus(val *validator, op *operation, a *ledger.AdvanceStatu
 	published := rec.Used
 	if a.Scope == ledger.ScopeKey {
 		published, err = s.usesKey(a.Owner, a.Target)
+		if err != nil {
+			return nil, err
+		}
 	}
 	switch {
-	case err != nil:
-		return nil, err
 	// A revocation is permanent, but a suspension may have been resumed since the publication.
 	case published && (repeated == nil || repeated.code != reason.AlreadyRevoked):
 		return refuse(reason.New(reason.TargetPublished, "")), nil
@@ -48,7 +50,8 @@ func validateAdvanceStatus(val *validator, op *operation, a *ledger.AdvanceStatu
 	if refused, err := s.checkListing(a); refused != nil || err != nil {
 		return refused, err
 	}
-	op.Effects.Owner, op.Effects.Authority = &a.Owner, ledger.ByOwner
+	op.Effects.Owner = &a.Owner
+	op.Effects.Authority = ledger.ByOwner
 	if rec.Status != nil { // The target has been paid for.
 		return nil, nil
 	}
@@ -91,30 +94,47 @@ func (s *State) usesKey(org ledger.OrgID, key ledger.Hash) (bool, error) {
 	if k := s.registry.keys[key]; k != nil && k.Owner == org {
 		return true, nil
 	}
-	if k, err := s.Key(key); err != nil || k != nil && k.KeyID == key && (k.Owner == org || k.Holder() == org) {
-		return true, err
+	k, err := s.Key(key)
+	if err != nil {
+		return false, err
 	}
-	if _, held, err := record.HeldID(s.records.raw, key, org); held || err != nil {
-		return true, err
+	if k != nil && k.KeyID == key && (k.Owner == org || k.Holder() == org) {
+		return true, nil
+	}
+	_, held, err := record.HeldID(s.records.raw, key, org)
+	if err != nil {
+		return false, err
+	}
+	if held {
+		return true, nil
 	}
 	u, err := s.records.unprovenKey(key)
-	return slices.ContainsFunc(u.Users, func(user record.KeyUser) bool { return user.Owner == org }), err
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(u.Users, func(user record.KeyUser) bool { return user.Owner == org }), nil
 }
 
 // applyAdvanceStatus writes a status in advance. A new target counts as one publication of its organisation.
 func applyAdvanceStatus(f *applier, op *operation, a *ledger.AdvanceStatus) error {
-	l, e := f.st.records, &op.Effects
+	l := f.st.records
+	e := &op.Effects
 	if !sameOrg(e.Owner, a.Owner) || e.Authority != ledger.ByOwner {
 		return fmt.Errorf("%w: the effects do not match the status in advance", ErrBadEntries)
 	}
 	rec, err := record.ReadAdvance(l.raw, a.Owner, a.Scope, a.Target)
-	if err == nil && rec.Status == nil {
-		err = l.count(a.Owner[:], e.Time)
+	if err != nil {
+		return err
+	}
+	if rec.Status == nil {
+		if err := l.count(a.Owner[:], e.Time); err != nil {
+			return err
+		}
 	}
 	rec.Status = new(statusBy(a.Action.Status(), a.Change(), e, op.at))
 	rec.Listed = a.Listing != nil
 	l.putAdvance(a.Owner, a.Scope, a.Target, rec)
-	return err
+	return nil
 }
 
 func (l *layer) putAdvance(owner ledger.OrgID, scope ledger.Scope, target ledger.Hash, rec record.Advance) {
@@ -128,16 +148,18 @@ type start struct{ certificate, key record.Advance }
 // startOf reads the records for the certificate in x, which must have parsed.
 func (l *layer) startOf(owner ledger.OrgID, x *Examined) (s start, err error) {
 	s.certificate, err = record.ReadAdvance(l.raw, owner, ledger.ScopeCertificate, x.Certificate.TBSHash)
-	if err == nil {
-		s.key, err = record.ReadAdvance(l.raw, owner, ledger.ScopeKey, x.SPKI)
+	if err != nil {
+		return start{}, err
 	}
+	s.key, err = record.ReadAdvance(l.raw, owner, ledger.ScopeKey, x.SPKI)
 	return s, err
 }
 
 // decisive returns the status in advance that the certificate starts with, or nil. A revocation outweighs a
 // suspension, and a key's compromise outweighs another reason. Otherwise the certificate's own record decides.
 func (s start) decisive() *record.EntryStatus {
-	own, key := s.certificate.Status, s.key.Status
+	own := s.certificate.Status
+	key := s.key.Status
 	if own == nil || key != nil && (key.Status > own.Status || key.Reason == ledger.KeyCompromise) {
 		return key
 	}
@@ -172,7 +194,9 @@ func (l *layer) begin(e *ledger.Effects, x *Examined, at uint64) (start, error) 
 	case !reflect.DeepEqual(e.Advance, s.effect()):
 		return s, fmt.Errorf("%w: the publication names the wrong status in advance", ErrBadEntries)
 	case !s.prepaid():
-		err = l.count(e.Owner[:], e.Time)
+		if err := l.count(e.Owner[:], e.Time); err != nil {
+			return s, err
+		}
 	case !s.certificate.Prepaid():
 		l.putAdvance(*e.Owner, ledger.ScopeKey, x.SPKI, record.Advance{Status: s.key.Status, Used: true})
 	}
@@ -181,14 +205,17 @@ func (l *layer) begin(e *ledger.Effects, x *Examined, at uint64) (start, error) 
 	if status := s.decisive(); status != nil {
 		l.put(record.KindChange, record.ChangeKey(at, status.Cause), record.Change{Status: status.Status})
 	}
-	return s, err
+	return s, nil
 }
 
 // checkNoAdvance refuses a key that an organisation has revoked or suspended in advance.
 func (l *layer) checkNoAdvance(org ledger.OrgID, key ledger.Hash) (*reason.Error, error) {
 	rec, err := record.ReadAdvance(l.raw, org, ledger.ScopeKey, key)
-	if rec.Status == nil {
+	if err != nil {
 		return nil, err
+	}
+	if rec.Status == nil {
+		return nil, nil
 	}
 	return reason.New(reason.StatusInAdvance, "key %x is %s since log entry %d", key, rec.Status.Status,
 		rec.Status.Cause), nil
@@ -198,8 +225,11 @@ func (l *layer) checkNoAdvance(org ledger.OrgID, key ledger.Hash) (*reason.Error
 // that key. The key's later certificates would otherwise start suspended for ever.
 func (l *layer) liftAdvance(org ledger.OrgID, key ledger.Hash) error {
 	rec, err := record.ReadAdvance(l.raw, org, ledger.ScopeKey, key)
+	if err != nil {
+		return err
+	}
 	if rec.Status != nil && rec.Status.Status == ledger.Suspended {
 		l.putAdvance(org, ledger.ScopeKey, key, record.Advance{})
 	}
-	return err
+	return nil
 }

@@ -2,7 +2,6 @@ package state
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -94,34 +93,50 @@ type bill struct {
 // billFor returns an empty bill for a transaction at a block time.
 func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 	who, err := s.Sender(&ledger.Parsed{Envelope: env}, now, nil) // The log lacks refused bodies, so no body may count.
-	used := func(key []byte, limit uint64) uint64 {
-		u, readErr := s.records.storedUsage(key)
-		err = cmp.Or(err, readErr)
-		return u.Bytes.At(now, limit)
+	if err != nil {
+		return bill{}, err
 	}
-	b, account := bill{account: who, limit: who.Keys.Allowance(s.registry.orgs[who.Org])}, who.usageKey()
+	b := bill{account: who, limit: who.Keys.Allowance(s.registry.orgs[who.Org])}
+	account := who.usageKey()
 	signer := env.Tx.Signers[0]
 	if who.Keys == DeviceKeys {
-		device, revoked, readErr := s.billedDevice(who.Vendor, signer, now)
-		if readErr != nil {
-			return bill{}, readErr
+		device, revoked, err := s.billedDevice(who.Vendor, signer, now)
+		if err != nil {
+			return bill{}, err
 		}
-		signer, b.revoked = device, revoked
+		signer = device
+		b.revoked = revoked
 	}
+
 	b.own = slices.Concat(account, signer[:])
-	if b.used = used(b.own, b.limit); b.used >= b.limit || b.revoked {
-		return b, err // The essential operations that this key may still add must not cost the others anything.
+	own, err := s.records.storedUsage(b.own)
+	if err != nil {
+		return bill{}, err
 	}
-	b.shared, b.used = account, max(b.used, used(account, b.limit))
+	b.used = own.Bytes.At(now, b.limit)
+	if b.used >= b.limit || b.revoked {
+		return b, nil // The essential operations that this key may still add must not cost the others anything.
+	}
+
+	b.shared = account
+	shared, err := s.records.storedUsage(account)
+	if err != nil {
+		return bill{}, err
+	}
+	b.used = max(b.used, shared.Bytes.At(now, b.limit))
 	if b.used >= b.limit && who.Keys == LineKeys {
 		// Each key keeps a reserve, so that even several stolen keys cannot lock out the others. All reserves of an
 		// organisation together are one more allowance.
 		reserve := b.limit / ledger.MaxOrganisationKeys
-		if spent := used(signer[:], reserve); spent < reserve {
+		u, err := s.records.storedUsage(signer[:])
+		if err != nil {
+			return bill{}, err
+		}
+		if spent := u.Bytes.At(now, reserve); spent < reserve {
 			b = bill{account: who, own: signer[:], limit: reserve, used: spent}
 		}
 	}
-	return b, err
+	return b, nil
 }
 
 // billedDevice returns the id under which an unregistered key is billed, and whether the key has lost its allowance.
@@ -140,8 +155,11 @@ func (s *State) billedDevice(owner ledger.OrgID, key ledger.Hash, now ledger.Mil
 	}
 	for _, user := range uses.Users {
 		current, err := s.stillUses(user, key, now)
-		if err != nil || current {
+		if err != nil {
 			return key, false, err
+		}
+		if current {
+			return key, false, nil
 		}
 	}
 	return key, len(uses.Users) > 0, nil // A key without users belongs to a new device.
@@ -183,13 +201,19 @@ func allRevoked(k *record.Key) bool {
 // openBill settles the previous transaction's bill, and starts that of the next before any of its operations is
 // applied.
 func (f *applier) openBill(env *ledger.Envelope) error {
-	if err := f.settleBill(); err != nil || f.head.Height == 0 {
+	if err := f.settleBill(); err != nil {
 		return err
 	}
+	if f.head.Height == 0 {
+		return nil // Genesis is free.
+	}
 	b, err := f.st.billFor(env, f.head.Time)
+	if err != nil {
+		return err
+	}
 	b.bytes = epochBytes + operationBytes*len(env.Tx.Bodies) + weightBytes*int(env.Weight())
 	f.bill = b
-	return err
+	return nil
 }
 
 // waive takes an accepted operation and its log entry off the bill, if a quota limits operations of its kind.
@@ -197,7 +221,9 @@ func (b *bill) waive(op *operation, entry []byte) {
 	own := len(entry) + operationBytes + len(ledger.Hash{})
 	if op.handler.publishes {
 		b.bytes -= own + weightBytes*int(ledger.WeightOf(op.parsed.Args)) + freeEnvelope
-	} else if c, ok := op.parsed.Args.(*ledger.StatusChange); ok && c.Action == ledger.Revoke {
+		return
+	}
+	if c, ok := op.parsed.Args.(*ledger.StatusChange); ok && c.Action == ledger.Revoke {
 		b.bytes -= own
 	}
 }
@@ -205,17 +231,24 @@ func (b *bill) waive(op *operation, entry []byte) {
 // settleBill charges the open transaction, if there is one, after all its entries have been appended.
 func (f *applier) settleBill() error {
 	b := f.bill
-	if f.bill = (bill{}); b.own == nil || b.bytes <= 0 {
+	f.bill = bill{}
+	if b.own == nil || b.bytes <= 0 {
 		return nil
 	}
 	charge := func(key []byte, size int) error {
 		u, err := f.st.records.usage(key, f.head.Time.Day())
+		if err != nil {
+			return err
+		}
 		u.Bytes = u.Bytes.Add(uint64(size), f.head.Time, b.limit)
 		f.st.records.setUsage(key, u)
+		return nil
+	}
+	if err := charge(b.own, b.bytes); err != nil {
 		return err
 	}
-	if err := charge(b.own, b.bytes); err != nil || b.shared == nil {
-		return err
+	if b.shared == nil {
+		return nil
 	}
 	return charge(b.shared, b.bytes/2)
 }
@@ -235,8 +268,11 @@ func (s *State) checkAllowance(
 	tx *ledger.Parsed, now ledger.Millis, inBlock bool, results func() ([]reason.Code, error),
 ) (*reason.Error, error) {
 	b, err := s.billFor(tx.Envelope, now)
-	if err != nil || b.used < b.limit && !b.revoked {
+	if err != nil {
 		return nil, err
+	}
+	if b.used < b.limit && !b.revoked {
+		return nil, nil
 	}
 	refusal := b.refusal()
 	isEssential := func(body []byte) bool { return essential(s.registry, tx, body) }
@@ -244,6 +280,9 @@ func (s *State) checkAllowance(
 		return refusal, nil
 	}
 	codes, err := results()
+	if err != nil {
+		return nil, err
+	}
 	var essentials, others, refused int
 	for i, c := range codes {
 		switch {
@@ -256,8 +295,8 @@ func (s *State) checkAllowance(
 		}
 	}
 	tolerated := inBlock && b.used < 2*b.limit || others == 0 && refused <= maxPadding*essentials
-	if err != nil || essentials > 0 && (others+refused == 0 || tolerated && !b.revoked) {
-		return nil, err
+	if essentials > 0 && (others+refused == 0 || tolerated && !b.revoked) {
+		return nil, nil
 	}
 	if i := slices.IndexFunc(codes, func(c reason.Code) bool { return !c.OK() }); i >= 0 {
 		refusal.Detail += fmt.Sprintf("; operation %d would be refused with %s", i, codes[i])
@@ -270,12 +309,14 @@ func (s *State) checkAllowance(
 
 // refusal returns the error for a transaction that the bill's records cannot pay for.
 func (b *bill) refusal() *reason.Error {
-	who, mebibytes := "the signer, which is one of the", b.limit>>20
+	who := "the signer, which is one of the"
+	mebibytes := b.limit >> 20
 	switch {
 	case b.revoked:
 		return reason.New(reason.AllowanceUsed, "the signer's certificate is no longer valid, so its key has no allowance")
 	case b.shared != nil:
-		who, mebibytes = "the", 2*mebibytes
+		who = "the"
+		mebibytes = 2 * mebibytes
 	}
 	return reason.New(reason.AllowanceUsed, "the allowance of %d MiB of the log per day is used up for %s %s of organisation %s", mebibytes, who, b.account.Keys, b.account.Org)
 }
@@ -326,7 +367,10 @@ func costly(tx *ledger.Parsed) bool {
 func (s *State) dryRunner(tx *ledger.Parsed, now ledger.Millis, facts Facts) func() ([]reason.Code, error) {
 	return func() ([]reason.Code, error) {
 		verdicts, err := s.dryRun(tx, now, facts)
-		return codesOf(verdicts), err
+		if err != nil {
+			return nil, err
+		}
+		return codesOf(verdicts), nil
 	}
 }
 
@@ -337,7 +381,10 @@ func (val *validator) checkAllowance(tx *ledger.Parsed) (*reason.Error, error) {
 		attempt := &validator{facts: val.facts, header: val.header, fold: val.fold.fork(len(tx.Bodies))}
 		attempt.fold.dryRun = true
 		verdicts, _, err := attempt.operations(tx)
-		return codesOf(verdicts), err
+		if err != nil {
+			return nil, err
+		}
+		return codesOf(verdicts), nil
 	})
 }
 
@@ -381,8 +428,13 @@ func WouldWaste(
 		return nil, nil
 	}
 	val, err := s.dryValidator(now, facts)
-	for i := 0; i < len(txs) && err == nil; i++ {
-		err = val.transaction(i, txs[i], false)
+	if err != nil {
+		return nil, err
 	}
-	return val.refused, err
+	for i, tx := range txs {
+		if err := val.transaction(i, tx, false); err != nil {
+			return nil, err
+		}
+	}
+	return val.refused, nil
 }

@@ -16,7 +16,8 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 	if m == nil {
 		return nil, nil
 	}
-	line, signers := s.registry.keys[m.LineKey], tx.Tx.Signers
+	line := s.registry.keys[m.LineKey]
+	signers := tx.Tx.Signers
 	switch {
 	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
 		return reason.New(reason.BatchSignerUnknown, "key %x", m.LineKey), nil
@@ -43,10 +44,13 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 	}
 	id := m.Batch()
 	revocations, err := s.bulkRevocations(id[:])
+	if err != nil {
+		return nil, err
+	}
 	if len(revocations) > 0 {
 		return reason.New(reason.BatchRevoked, "in log entry %d", revocations[0].LogIndex), nil
 	}
-	return nil, err
+	return nil, nil
 }
 
 // validateManifest sets the effects of a manifest, which checkManifest has checked if it is the first operation.
@@ -56,7 +60,9 @@ func validateManifest(val *validator, op *operation, m *ledger.Manifest) (*outco
 		return refuse(reason.New(reason.BadBody, "a manifest must be the first operation")), nil
 	}
 	id := m.Batch()
-	e.Owner, e.Endorser, e.Batch = &val.fold.st.registry.keys[m.LineKey].Owner, &m.LineKey, &id
+	e.Owner = &val.fold.st.registry.keys[m.LineKey].Owner
+	e.Endorser = &m.LineKey
+	e.Batch = &id
 	return nil, nil
 }
 
@@ -89,8 +95,12 @@ func (val *validator) signedByLine(tx *ledger.Parsed, line ledger.Hash) *ledger.
 // batch returns the record of a batch, or nil if none of its manifests is on the log.
 func (l *layer) batch(id []byte) (*record.Batch, error) {
 	var b record.Batch
-	if found, err := l.get(record.KindBatch, id, &b); err != nil || !found {
+	found, err := l.get(record.KindBatch, id, &b)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	return &b, nil
 }
@@ -98,15 +108,20 @@ func (l *layer) batch(id []byte) (*record.Batch, error) {
 // applyManifest applies a manifest. The first manifest of a batch creates the batch's record.
 func applyManifest(f *applier, op *operation, m *ledger.Manifest) error {
 	at := op.at
-	e, id, line := &op.Effects, m.Batch(), f.st.registry.keys[m.LineKey]
+	e := &op.Effects
+	id := m.Batch()
+	line := f.st.registry.keys[m.LineKey]
 	if line == nil || !sameOrg(e.Owner, line.Owner) || e.Batch == nil || *e.Batch != id {
 		return fmt.Errorf("%w: the effects do not match the manifest", ErrBadEntries)
 	}
 	b, err := f.st.records.batch(id[:])
-	if err == nil && b == nil {
+	if err != nil {
+		return err
+	}
+	if b == nil {
 		f.st.records.put(record.KindBatch, id[:], record.Batch{Owner: line.Owner, LineKey: m.LineKey, LogIndex: at})
 	}
-	return err
+	return nil
 }
 
 // addToBatch adds the publication at a log index to the runs of its batch, so that a bulk revocation can find it.

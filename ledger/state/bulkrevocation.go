@@ -53,10 +53,14 @@ func bulkRevokedRuns(s *State, c *ledger.BulkRevocation) ([]record.EndorsedRun, 
 		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(b.Count, a.Count))
 	})
 	// An operator certificate is in the runs of both its service key and its CA. Count each entry once.
-	distinct, next := out[:0], uint64(0)
+	distinct := out[:0]
+	next := uint64(0)
 	for _, r := range out {
-		if first, end := max(r.First, next), r.First+r.Count; first < end {
-			distinct, next = append(distinct, record.EndorsedRun{First: first, Count: end - first}), end
+		first := max(r.First, next)
+		end := r.First + r.Count
+		if first < end {
+			distinct = append(distinct, record.EndorsedRun{First: first, Count: end - first})
+			next = end
 		}
 	}
 	return distinct, nil
@@ -123,14 +127,15 @@ func bulkRevocationOwner(s *State, c *ledger.BulkRevocation) (ledger.OrgID, *rea
 // that an owner cannot use it up.
 func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.bulkRevocations(c.Target)
+	if err != nil {
+		return nil, err
+	}
 	if by == ledger.ByQuorum { // Only a quorum's reaches independent activations, so it may repeat the owner's.
 		before = slices.DeleteFunc(slices.Clone(before), func(c record.BulkRevocation) bool {
 			return c.Authority != by
 		})
 	}
 	switch {
-	case err != nil:
-		return nil, err
 	case len(before) >= ledger.MaxBulkRevocationsPerTarget && by != ledger.ByQuorum:
 		return reason.New(reason.TooManyBulkRevocations, "%d", len(before)), nil
 	case len(before) == 0:
@@ -143,8 +148,12 @@ func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Aut
 		return nil, nil
 	}
 	for _, v := range affectedEndorsers(s.registry, c) {
-		if uncovered, err := s.records.hasUnrevoked(v, before, c.From); uncovered || err != nil {
+		uncovered, err := s.records.hasUnrevoked(v, before, c.From)
+		if err != nil {
 			return nil, err
+		}
+		if uncovered {
+			return nil, nil
 		}
 	}
 	return reason.New(reason.AlreadyBulkRevoked, ""), nil
@@ -175,10 +184,14 @@ func (l *layer) hasUnrevoked(endorser []byte, before []record.BulkRevocation, fr
 	}
 	for {
 		index, ok, err := l.firstEndorsedFrom(endorser, &u, firstUncovered(before, from))
-		if !ok || err != nil {
+		if err != nil {
 			return false, err
 		}
-		if from = firstUncovered(before, index); from == index {
+		if !ok {
+			return false, nil
+		}
+		from = firstUncovered(before, index)
+		if from == index {
 			return true, nil
 		}
 	}
@@ -198,7 +211,8 @@ func firstUncovered(before []record.BulkRevocation, index uint64) uint64 {
 // validateBulkRevocation validates a bulk revocation that is signed directly by the owner's admins or by a quorum of
 // members.
 func validateBulkRevocation(val *validator, op *operation, c *ledger.BulkRevocation) (*outcome, error) {
-	s, e := val.fold.st, &op.Effects
+	s := val.fold.st
+	e := &op.Effects
 	owner, refusal, err := bulkRevocationOwner(s, c)
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
@@ -357,7 +371,8 @@ func (val *validator) signingLineKey(signers []ledger.Hash) (id ledger.Hash, adm
 		return r.keys[id] != nil && r.keys[id].Role == record.KeyRoleLine
 	})
 	if line >= 0 {
-		if admins = r.admins(r.keys[signers[line]].Owner, signers); admins+1 == uint64(len(signers)) {
+		admins = r.admins(r.keys[signers[line]].Owner, signers)
+		if admins+1 == uint64(len(signers)) {
 			return signers[line], admins, nil
 		}
 	}

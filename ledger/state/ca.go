@@ -14,7 +14,8 @@ import (
 // validateCA validates the registration of a CA certificate by an organisation's admins. It needs no vote, because a CA
 // can endorse names only in its owner's namespaces.
 func validateCA(val *validator, op *operation, a *ledger.CA) (*outcome, error) {
-	s, e := val.fold.st, &op.Effects
+	s := val.fold.st
+	e := &op.Effects
 	if !s.registry.enoughAdmins(a.Owner, op.tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
@@ -22,25 +23,24 @@ func validateCA(val *validator, op *operation, a *ledger.CA) (*outcome, error) {
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	ca, err := profile.ParseAuthority(a.Certificate)
-	if err == nil {
-		err = ca.Check(uint64(val.header.Time))
-	}
-	if err == nil {
-		err = ca.CheckGrant(grantOf(s.registry.orgs[a.Owner]))
-	}
 	if err != nil {
+		return refuseError(err), nil
+	}
+	if err := ca.Check(uint64(val.header.Time)); err != nil {
+		return refuseError(err), nil
+	}
+	if err := ca.CheckGrant(grantOf(s.registry.orgs[a.Owner])); err != nil {
 		return refuseError(err), nil
 	}
 	if refusal := s.registry.newCA(a, ca, val.header.Time); refusal != nil {
 		return refuse(refusal), nil
 	}
-	if refusal, err := s.checkUnpublished(a.Owner, ca.SPKI); err != nil {
-		return nil, err
-	} else if refusal != nil {
-		return refuse(refusal), nil
+	if refusal, err := s.checkUnpublished(a.Owner, ca.SPKI); refusal != nil || err != nil {
+		return orRefuse(refusal, err)
 	}
 	owner := a.Owner
-	e.Owner, e.Authority = &owner, ledger.ByOwner
+	e.Owner = &owner
+	e.Authority = ledger.ByOwner
 	return nil, nil
 }
 
@@ -48,7 +48,8 @@ func validateCA(val *validator, op *operation, a *ledger.CA) (*outcome, error) {
 // in addition to the old one. Registering the same certificate again changes the CA's namespaces and its
 // identifier.
 func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis) *reason.Error {
-	id, old := ca.Key.ID(), r.cas[ledger.Sum(a.Certificate)]
+	id := ca.Key.ID()
+	old := r.cas[ledger.Sum(a.Certificate)]
 	owner, known := r.caKeys[id]
 	switch {
 	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Coverage == a.Coverage &&
@@ -77,7 +78,8 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 		}
 	}
 	// Each publication checks its serial too. This check only reports a useless registration early.
-	rule, serials := a.Identifier, func(ns ledger.OrgID) bool {
+	rule := a.Identifier
+	serials := func(ns ledger.OrgID) bool {
 		n := r.namespaces[ns]
 		return n.Type == ledger.NamespaceSerial && strings.HasPrefix(a.Identifier.Prefix, n.Value)
 	}
@@ -96,10 +98,13 @@ func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *r
 		return ca != nil && !ca.Retired() && ca.NotAfter >= int64(now/1000) &&
 			!r.needsCountersignature(r.keys[ca.Key])
 	}
-	all, active, since := 0, 0, r.lastAdminReset(a.Owner)
+	all := 0
+	active := 0
+	since := r.lastAdminReset(a.Owner)
 	for _, other := range r.cas {
 		if other.Owner == a.Owner && other.LogIndex >= since {
-			if all++; inUse(other) {
+			all++
+			if inUse(other) {
 				active++
 			}
 		}
@@ -129,10 +134,13 @@ func applyCA(f *applier, op *operation, a *ledger.CA) error {
 		KeyBits:    ca.KeyBits,
 		Namespaces: a.Namespaces,
 		Coverage:   a.Coverage,
+		SPKI:       ca.SPKI,
+		KeyID:      ca.KeyID(),
+		Identifier: a.Identifier,
+		NotBefore:  ca.NotBefore,
 		NotAfter:   ca.NotAfter,
 		LogIndex:   at,
 	}
-	rec.SPKI, rec.KeyID, rec.NotBefore, rec.Identifier = ca.SPKI, ca.KeyID(), ca.NotBefore, a.Identifier
 	if k := f.st.registry.keys[rec.Key]; k == nil || k.Unproven {
 		f.addKey(&record.RegisteredKey{Role: record.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, LogIndex: at})
 	}

@@ -38,10 +38,13 @@ func (s *State) checkPayer(tx *ledger.Tx, bodies [][]byte, now ledger.Millis) (*
 		}
 	}
 	u, err := s.records.usage(workAccount(tx, k), now.Day())
-	if err == nil && u.Work+tx.TotalWork() > ledger.DailyWork {
+	if err != nil {
+		return nil, err
+	}
+	if u.Work+tx.TotalWork() > ledger.DailyWork {
 		return reason.New(reason.WorkQuota, "%d of %d units are used", u.Work, uint64(ledger.DailyWork)), nil
 	}
-	return nil, err
+	return nil, nil
 }
 
 // callsWhileSuspended reports whether a suspended organisation may submit a transaction's calls. It may suspend a slice
@@ -190,11 +193,12 @@ func (val *validator) run(h *host, tx *ledger.Tx, c *ledger.Call) (*ledger.CallE
 		return nil, refusal
 	}
 	result, err := code.Call(h, c.Command, c.Arguments)
-	if err == nil && len(result) > contract.MaxResult {
-		err = fmt.Errorf("%w: the result is larger than %d bytes", contract.ErrFailed, contract.MaxResult)
-	}
 	if refusal := h.refusal(err); refusal != nil {
 		return nil, refusal
+	}
+	if len(result) > contract.MaxResult {
+		err := fmt.Errorf("%w: the result is larger than %d bytes", contract.ErrFailed, contract.MaxResult)
+		return nil, h.refusal(err)
 	}
 	return &ledger.CallEffect{Version: rec.Version, Submitter: submitter, Work: h.work, Writes: uint16(len(h.writes)),
 		Result: result, Events: h.events}, nil
@@ -243,10 +247,12 @@ func (h *host) refusal(err error) *reason.Error {
 	if err == nil {
 		return nil
 	}
-	code, message := reason.ContractFailed, err.Error()
+	code := reason.ContractFailed
+	message := err.Error()
 	switch refusal, refused := errors.AsType[*contract.Refusal](err); {
 	case refused:
-		code, message = reason.ContractRefused+reason.Code(refusal.Code), refusal.Message
+		code = reason.ContractRefused + reason.Code(refusal.Code)
+		message = refusal.Message
 	case errors.Is(err, contract.ErrUnknownFunction):
 		code = reason.UnknownCommand
 	case errors.Is(err, contract.ErrBadArguments):
@@ -315,7 +321,8 @@ type awaitedWrites struct {
 func (r *reader) awaitWrites(l *ledger.OpEntry, x *Examined, at uint64) error {
 	r.writes = awaitedWrites{call: at}
 	if c, ok := x.Args.(*ledger.Call); ok {
-		r.writes.count, r.writes.contract = l.Effects.Call.Writes, c.Contract
+		r.writes.count = l.Effects.Call.Writes
+		r.writes.contract = c.Contract
 	} else if l.Effects.Call != nil {
 		return errors.New("only a call has the effects of a call")
 	}
@@ -327,7 +334,8 @@ func (r *reader) awaitWrites(l *ledger.OpEntry, x *Examined, at uint64) error {
 
 // written checks and applies a write entry from an untrusted source.
 func (r *reader) written(w *ledger.WriteEntry, raw []byte) error {
-	at, want := r.st.Size(), &r.writes
+	at := r.st.Size()
+	want := &r.writes
 	old, err := r.st.records.value(w.Contract, string(w.Key))
 	if err != nil {
 		return err
@@ -336,7 +344,8 @@ func (r *reader) written(w *ledger.WriteEntry, raw []byte) error {
 		bytes.Compare(w.Key, want.after) <= 0 || w.Previous != old.LogIndex {
 		return fmt.Errorf("%w: entry %d: the write is out of place", ErrBadEntries, at)
 	}
-	want.count, want.after = want.count-1, w.Key
+	want.count--
+	want.after = w.Key
 	if err := r.write(w, at); err != nil {
 		return err
 	}

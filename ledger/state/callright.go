@@ -16,8 +16,11 @@ const allCommands = "\x82\xf5\x80"
 // callRight returns a service key's right to call a contract. It is the zero record if the key never had one.
 func (l *layer) callRight(key ledger.Hash, name string) (r record.CallRight, err error) {
 	raw, err := l.raw(record.KindCallRight, record.CallRightKey(key, name))
-	if err != nil || raw == nil {
+	if err != nil {
 		return r, err
+	}
+	if raw == nil {
+		return r, nil
 	}
 	if string(raw) == allCommands {
 		return record.CallRight{Granted: true}, nil
@@ -39,7 +42,8 @@ func (h *host) checkCallRight(key ledger.Hash, c *ledger.Call) *reason.Error {
 
 // validateCallRight validates a change of a service key's right to call a contract.
 func validateCallRight(val *validator, op *operation, c *ledger.CallRightChange) (*outcome, error) {
-	s, e := val.fold.st, &op.Effects
+	s := val.fold.st
+	e := &op.Effects
 	k := s.registry.keys[c.Key]
 	switch {
 	case k == nil || k.Line == nil || k.Line.Rights&ledger.RightCall == 0:
@@ -49,7 +53,8 @@ func validateCallRight(val *validator, op *operation, c *ledger.CallRightChange)
 	case !c.Remove && !s.registry.mayGrant(k.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
-	e.Owner, e.Authority = new(k.Owner), ledger.ByOwner
+	e.Owner = new(k.Owner)
+	e.Authority = ledger.ByOwner
 	old, err := s.records.callRight(c.Key, c.Right.Contract)
 	if err != nil {
 		return nil, err

@@ -109,7 +109,8 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 	if refusal != nil {
 		return nil, refusal
 	}
-	signers, admins := tx.Tx.Signers, r.admins(v.ca.Owner, tx.Tx.Signers)
+	signers := tx.Tx.Signers
+	admins := r.admins(v.ca.Owner, tx.Tx.Signers)
 	if !slices.Contains(signers, x.SPKI) {
 		i := slices.IndexFunc(signers, func(id ledger.Hash) bool {
 			k := r.keys[id]
@@ -172,7 +173,8 @@ func (v *endorser) keyID() *ledger.Hash {
 func (v *endorser) recordEvidence(e *ledger.Effects, namespaces []ledger.OrgID) {
 	recordEvidence(e, v.line.Owner, v.id, namespaces)
 	if v.ca != nil {
-		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
+		e.Evidence = ledger.EvidenceChain
+		e.Possession = ledger.PossessionRequest
 	}
 	if v.submitter != nil {
 		e.Possession = unprovenPossession(v.attests)

@@ -46,13 +46,15 @@ func (b crashBook) clone() crashBook {
 }
 
 func (b crashBook) setCrash(id ledger.Hash, r record.Crash) {
-	if b.awaited[id] = r; r.Statement != 0 {
+	b.awaited[id] = r
+	if r.Statement != 0 {
 		delete(b.awaited, id)
 	}
 }
 
 func (b crashBook) setQuarantine(subject []byte, q record.Quarantine) {
-	if b.quarantined[string(subject)] = q; q.Released != 0 {
+	b.quarantined[string(subject)] = q
+	if q.Released != 0 {
 		delete(b.quarantined, string(subject))
 	}
 }
@@ -65,11 +67,11 @@ func (b crashBook) isQuarantined(subject []byte) bool {
 func (r *registry) loadCrashes(store Loader) error {
 	book := r.crashes
 	for rec, err := range store.Records(record.KindQuarantine, nil) {
-		var q record.Quarantine
-		if err == nil {
-			err = ledger.Decode(rec.Value, &q)
-		}
 		if err != nil {
+			return fmt.Errorf("a quarantine record: %w", err)
+		}
+		var q record.Quarantine
+		if err := ledger.Decode(rec.Value, &q); err != nil {
 			return fmt.Errorf("a quarantine record: %w", err)
 		}
 		book.setQuarantine(rec.Key, q)
@@ -95,7 +97,8 @@ func crashed(codes []reason.Code) bool {
 // signatures of unregistered keys were not verified, so nobody can be blamed for a transaction that has no others. All
 // such transactions are then restricted.
 func (f *applier) quarantine(env *ledger.Envelope) {
-	r, at := f.cloneRegistry(), f.st.Size()
+	r := f.cloneRegistry()
+	at := f.st.Size()
 	f.putCrash(env.ID, record.Crash{Height: f.head.Height, Block: f.headHash, LogIndex: at})
 	if !r.hasRegisteredSigner(&env.Tx) {
 		f.putQuarantine(unregisteredKeys(), record.Quarantine{LogIndex: at})

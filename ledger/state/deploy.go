@@ -42,7 +42,9 @@ func (a author) checkActive(r *registry) *reason.Error {
 
 // record writes the author into the effects of its operation.
 func (a author) record(e *ledger.Effects) {
-	if e.Members, e.Owner = a.members, a.organisation; a.organisation != nil {
+	e.Members = a.members
+	e.Owner = a.organisation
+	if a.organisation != nil {
 		e.Authority = ledger.ByOwner
 	}
 }
@@ -74,10 +76,10 @@ func (a author) textCounters(signers []ledger.Hash) ([]ledger.Hash, uint64) {
 // validateSource validates an operation that stores part of a contract's source.
 func validateSource(val *validator, op *operation, _ *ledger.Source) (*outcome, error) {
 	by, refusal := val.fold.st.registry.authorOf(op.tx.Tx.Signers)
-	if refusal == nil {
-		refusal = by.checkActive(val.fold.st.registry)
-	}
 	if refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal := by.checkActive(val.fold.st.registry); refusal != nil {
 		return refuse(refusal), nil
 	}
 	by.record(&op.Effects)

@@ -25,12 +25,15 @@ func RevokesSomething(s *State, tx *ledger.Parsed, now ledger.Millis, facts Fact
 		return false, nil
 	}
 	verdicts, err := s.dryRun(tx, now, facts)
+	if err != nil {
+		return false, err
+	}
 	for i, v := range verdicts {
 		if v.Code == reason.Accepted && ledger.IsRevocation(tx.Bodies[i]) {
 			return true, nil
 		}
 	}
-	return false, err
+	return false, nil
 }
 
 // dryRun is like Try, for a transaction that has been authenticated. It omits the effects of bulk revocations, which
@@ -53,6 +56,10 @@ func (s *State) dryValidator(now ledger.Millis, facts Facts) (*validator, error)
 		header: &ledger.Header{Version: ledger.HeaderVersion, Channel: c.Channel, Log: c.Log,
 			Height: c.Height + 1, View: c.View, Previous: c.Header, Time: now},
 	}
-	val.fold.head, val.fold.dryRun = val.header, true
-	return val, val.fold.enactDue()
+	val.fold.head = val.header
+	val.fold.dryRun = true
+	if err := val.fold.enactDue(); err != nil {
+		return nil, err
+	}
+	return val, nil
 }

@@ -46,7 +46,8 @@ func (f *applier) ballotOf(p *ledger.Propose) (ballot, *reason.Error) {
 		}
 		k := h.kind(f.st, args)
 		b.threshold = max(b.threshold, k.threshold(f.st.registry.newestSet().MemberSet))
-		b.grants, b.removes = b.grants || k.effect&grantsPrivileges != 0, b.removes || k.effect&removesPrivileges != 0
+		b.grants = b.grants || k.effect&grantsPrivileges != 0
+		b.removes = b.removes || k.effect&removesPrivileges != 0
 		operations = append(operations, args)
 	}
 	b.grants = b.grants && !f.st.mayAdmitAtOnce(operations)
@@ -116,7 +117,9 @@ func enactWithdraw(e *enactment, a *ledger.Withdraw) (*reason.Error, error) {
 		return notOpen(e.st.records, a.Proposal)
 	}
 	rec := *p
-	rec.State, rec.Decided, rec.LogIndex = ledger.ProposalWithdrawn, e.head.Time, e.by.logIndex
+	rec.State = ledger.ProposalWithdrawn
+	rec.Decided = e.head.Time
+	rec.LogIndex = e.by.logIndex
 	e.putProposal(a.Proposal, &rec)
 	return nil, nil
 }
@@ -138,7 +141,8 @@ func enactParameters(e *enactment, a *ledger.Parameters) (*reason.Error, error) 
 	if a.Delay > ledger.MaxProposalAhead {
 		return reason.New(reason.RegistrationForm, "the activation delay of %d ms is too long", a.Delay), nil
 	}
-	c.NextProtocolVersion, c.Delay = a.Version, a.Delay
+	c.NextProtocolVersion = a.Version
+	c.Delay = a.Delay
 	return nil, nil
 }
 
@@ -161,8 +165,11 @@ func (s *State) checkUnpublished(owner ledger.OrgID, spkis ...[]byte) (*reason.E
 // purpose. Other organisations' unproven records do not count.
 func (s *State) checkNoIdentity(owner ledger.OrgID, key ledger.Hash) (*reason.Error, error) {
 	k, err := s.keyRecordFor(owner, key)
-	if k == nil || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if k == nil {
+		return nil, nil
 	}
 	return reason.New(reason.KeyTaken, "%x is the key of a published certificate", key), nil
 }
@@ -185,7 +192,8 @@ func (f *applier) enactDue() error {
 			}
 		case p.State == ledger.ProposalOpen && p.Expires <= f.head.Time:
 			rec := *p
-			rec.State, rec.Decided = ledger.ProposalExpired, f.head.Time
+			rec.State = ledger.ProposalExpired
+			rec.Decided = f.head.Time
 			f.cloneRegistry()
 			f.putProposal(index, &rec)
 		}
@@ -205,7 +213,9 @@ func (f *applier) delayTooShort(p *record.Proposal) bool {
 
 // failShortDelay fails a proposal that would grant privileges too early. The caller must have called cloneRegistry.
 func (f *applier) failShortDelay(index uint64, rec record.Proposal) {
-	rec.State, rec.Height, rec.Code = ledger.ProposalFailed, f.head.Height, reason.DelayTooShort
+	rec.State = ledger.ProposalFailed
+	rec.Height = f.head.Height
+	rec.Code = reason.DelayTooShort
 	f.putProposal(index, &rec)
 }
 
@@ -215,9 +225,11 @@ func (f *applier) takeEffect(index uint64, rec record.Proposal) error {
 	if err != nil {
 		return err
 	}
-	rec.State, rec.Height = ledger.ProposalInForce, f.head.Height
+	rec.State = ledger.ProposalInForce
+	rec.Height = f.head.Height
 	if refusal != nil {
-		rec.State, rec.Code = ledger.ProposalFailed, refusal.Code
+		rec.State = ledger.ProposalFailed
+		rec.Code = refusal.Code
 	}
 	f.cloneRegistry()
 	f.putProposal(index, &rec)

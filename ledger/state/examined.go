@@ -115,7 +115,8 @@ func Examine(body []byte) *Examined {
 		return x
 	}
 	if p := ledger.PublicationOf(x.Args); p != nil {
-		if x.Certificate, x.NoParse = p.Parse(); x.NoParse == nil {
+		x.Certificate, x.NoParse = p.Parse()
+		if x.NoParse == nil {
 			x.SPKI = ledger.Sum(x.Certificate.SPKI)
 		}
 	}

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,7 +42,8 @@ type Refused struct {
 // CheckHeader checks that a header follows this state. o is the opening that its block carries, or nil. It does not
 // verify the proposer's signature.
 func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
-	c, previous := &s.channel, s.channel.Time
+	c := &s.channel
+	previous := s.channel.Time
 	if err := s.CheckProtocolVersion(); err != nil {
 		return err
 	}
@@ -69,7 +69,10 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 	case h.Time <= previous:
 		return fmt.Errorf("%w: its time %d is not after the log's time %d", ErrInvalidBlock, h.Time, previous)
 	}
-	return cmp.Or(s.checkProposer(h), s.checkLog(h, o))
+	if err := s.checkProposer(h); err != nil {
+		return err
+	}
+	return s.checkLog(h, o)
 }
 
 // Execute validates a block's transactions, and returns the resulting log entries and state. The caller must have
@@ -179,11 +182,14 @@ func (val *validator) transaction(position int, tx *ledger.Parsed, crashes bool)
 		tx = withoutBodies(tx)
 	}
 	refusal, _, err := val.fold.st.checkTransaction(tx, val.header.Time, val.facts)
-	if refusal == nil && err == nil && !crashes {
-		refusal, err = val.checkAllowance(tx)
-	}
 	if err != nil {
 		return err
+	}
+	if refusal == nil && !crashes {
+		refusal, err = val.checkAllowance(tx)
+		if err != nil {
+			return err
+		}
 	}
 	if refusal != nil {
 		val.unlogged = append(val.unlogged, ledger.Unlogged{
@@ -193,16 +199,24 @@ func (val *validator) transaction(position int, tx *ledger.Parsed, crashes bool)
 		val.refused = append(val.refused, Refused{ID: tx.ID, Why: refusal})
 		return nil
 	}
-	if err := cmp.Or(val.fold.openBill(tx.Envelope), val.fold.chargeWork(&tx.Tx)); err != nil {
+
+	if err := val.fold.openBill(tx.Envelope); err != nil {
+		return err
+	}
+	if err := val.fold.chargeWork(&tx.Tx); err != nil {
 		return err
 	}
 	var verdicts []ledger.Verdict
 	var entries [][]byte
 	if crashes {
 		verdicts = slices.Repeat([]ledger.Verdict{{Code: reason.Crashed}}, len(tx.Bodies))
-	} else if verdicts, entries, err = val.operations(tx); err != nil {
-		return err
+	} else {
+		verdicts, entries, err = val.operations(tx)
+		if err != nil {
+			return err
+		}
 	}
+
 	base := val.fold.st.Size()
 	txEntry := &ledger.TxEntry{Envelope: tx.Raw, Codes: codesOf(verdicts), Writes: writeCounts(verdicts)}
 	raw := txEntry.Encode()
@@ -228,11 +242,15 @@ func (val *validator) operations(tx *ledger.Parsed) ([]ledger.Verdict, [][]byte,
 	if tx.Tx.Mode == ledger.AllOrNothing {
 		val.fold = whole.fork(len(tx.Bodies))
 	}
-	verdicts, entries := make([]ledger.Verdict, len(tx.Bodies)), make([][]byte, 0, len(tx.Bodies))
-	base, failed, covered := whole.st.Size(), false, tx.Covered()
+	verdicts := make([]ledger.Verdict, len(tx.Bodies))
+	entries := make([][]byte, 0, len(tx.Bodies))
+	base := whole.st.Size()
+	failed := false
+	covered := tx.Covered()
 	for i := range tx.Bodies {
 		if i >= covered {
-			verdicts[i].Code, failed = reason.WeightExceeded, true
+			verdicts[i].Code = reason.WeightExceeded
+			failed = true
 			continue
 		}
 		at := base + 1 + uint64(len(entries))
@@ -311,9 +329,11 @@ func (s *State) checkTransaction(
 		return reason.New(reason.ExpiryTooFar, "at %s",
 			tx.Tx.Expires.Time().Format("2006-01-02T15:04:05.000Z")), nil, nil
 	}
-	if done, err := s.Applied(tx.ID); err != nil {
+	done, err := s.Applied(tx.ID)
+	if err != nil {
 		return nil, nil, err
-	} else if done != nil {
+	}
+	if done != nil {
 		return reason.New(reason.Replayed, "in log entry %d", done.LogIndex), nil, nil
 	}
 	for _, sig := range tx.Signatures {
@@ -401,8 +421,12 @@ func (s *State) signerKey(
 		}
 		weight += ledger.WeightOf(args)
 		if spki, target := ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
-			if ok, err := s.maySign(id, target, body); err != nil || !ok {
+			ok, err := s.maySign(id, target, body)
+			if err != nil {
 				return nil, nil, err
+			}
+			if !ok {
+				return nil, nil, nil
 			}
 			return spki, nil, nil
 		}
@@ -448,10 +472,17 @@ func ownKey(args any) (spki []byte, target ledger.Hash) {
 // unproven identity may sign those that name its record. Any other published key may only revoke.
 func (s *State) maySign(key, target ledger.Hash, body []byte) (bool, error) {
 	for _, id := range []ledger.Hash{key, target} {
-		if k, err := s.Key(id); err != nil || k != nil && k.KeyID == key {
-			return err == nil, err
+		k, err := s.Key(id)
+		if err != nil {
+			return false, err
+		}
+		if k != nil && k.KeyID == key {
+			return true, nil
 		}
 	}
 	u, err := s.records.unprovenKey(key)
-	return len(u.Users) > 0 && ledger.IsRevocation(body), err
+	if err != nil {
+		return false, err
+	}
+	return len(u.Users) > 0 && ledger.IsRevocation(body), nil
 }

@@ -42,11 +42,13 @@ func fold(parent *State, entries [][]byte, again *revalidator) (*State, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBadEntries, err)
 	}
 	r := &reader{applier: newApplier(parent.next(len(entries)))}
-	r.head, r.headHash = h, last.Epoch.Header.Hash()
+	r.head = h
+	r.headHash = last.Epoch.Header.Hash()
 	inside := entries[:len(entries)-1]
 	if opening != nil {
 		r.applier.opening(opening, inside[0])
-		r.opened, inside = opening.Raw, inside[1:]
+		r.opened = opening.Raw
+		inside = inside[1:]
 	}
 	if err := r.enactDue(); err != nil {
 		return nil, err
@@ -92,7 +94,10 @@ func newApplier(st *State) *applier {
 	return &applier{handlers: handlers, st: st, first: st.Size(), dirty: map[uint64]bool{}}
 }
 
-func (f *applier) header(b *ledger.Block) { f.head, f.headHash = b.Header, b.Hash }
+func (f *applier) header(b *ledger.Block) {
+	f.head = b.Header
+	f.headHash = b.Hash
+}
 
 // fork returns an applier on a child layer, sized for the given number of operations. The caller keeps its writes by
 // calling adopt, or discards them by dropping it.
@@ -108,7 +113,10 @@ func (f *applier) adopt(c *applier) {
 	for n := range c.dirty {
 		f.dirty[n] = true
 	}
-	f.st.registry, f.st.channel, f.bulkRevocations, f.bill = c.st.registry, c.st.channel, c.bulkRevocations, c.bill
+	f.st.registry = c.st.registry
+	f.st.channel = c.st.channel
+	f.bulkRevocations = c.bulkRevocations
+	f.bill = c.bill
 }
 
 // append adds an entry to the Merkle tree.
@@ -141,7 +149,8 @@ func (f *applier) transaction(env *ledger.Envelope, codes []reason.Code, raw []b
 // which the epoch names.
 func (f *applier) activateNextProtocol() {
 	if c := &f.st.channel; c.NextProtocolVersion != 0 {
-		c.ProtocolVersion, c.NextProtocolVersion = c.NextProtocolVersion, 0
+		c.ProtocolVersion = c.NextProtocolVersion
+		c.NextProtocolVersion = 0
 	}
 }
 
@@ -176,8 +185,12 @@ func (f *applier) epoch(e *ledger.Epoch, raw []byte) error {
 	f.st.records.writeCounts()
 	f.beginMembers()
 	c := &f.st.channel
-	c.Log, c.Height, c.Header, c.View, c.Time, c.Size = f.head.Log, f.head.Height, f.headHash, f.head.View,
-		f.head.Time, f.st.Size()
+	c.Log = f.head.Log
+	c.Height = f.head.Height
+	c.Header = f.headHash
+	c.View = f.head.View
+	c.Time = f.head.Time
+	c.Size = f.st.Size()
 	f.st.records.put(record.KindHeight, Uint64Key(f.head.Height),
 		record.Block{First: f.first, Epoch: at, Header: f.headHash, Time: f.head.Time})
 	f.st.records.put(record.KindChannel, nil, *c)

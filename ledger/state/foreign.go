@@ -1,7 +1,6 @@
 package state
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -19,7 +18,9 @@ const maxPerServiceKey = record.MaxCertificatesPerKey / 4
 
 // validateForeign validates the publication of a foreign device.
 func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome, error) {
-	s, tx, e := val.fold.st, op.tx, &op.Effects
+	s := val.fold.st
+	tx := op.tx
+	e := &op.Effects
 	service, refusal := s.registry.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time,
 		reason.NotAuthorised)
 	if refusal != nil {
@@ -45,8 +46,13 @@ func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome
 	if refused, err := val.quota(&service, a.Operator, false); refused != nil || err != nil {
 		return refused, err
 	}
-	e.Owner, e.Endorser, e.Device, e.Profile = &a.Operator, &service, new(a.Device()), a.Profile
-	e.Evidence, e.Possession, e.Foreign = ledger.EvidenceOperator, ledger.PossessionAttested, true
+	e.Owner = &a.Operator
+	e.Endorser = &service
+	e.Device = new(a.Device())
+	e.Profile = a.Profile
+	e.Evidence = ledger.EvidenceOperator
+	e.Possession = ledger.PossessionAttested
+	e.Foreign = true
 	e.Runs = []ledger.Run{{First: op.at, Count: 1, Status: ledger.Good}}
 	return nil, nil
 }
@@ -54,10 +60,14 @@ func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome
 // foreignRecord returns the record that takes the publication of a foreign device, or why there can be none. Apart from
 // the key's own report of a compromise, it considers only the same operator's foreign records.
 func foreignRecord(s *State, a *ledger.Foreign, now ledger.Millis) (*record.Key, *reason.Error, error) {
-	key, device := ledger.Sum(a.SPKI), a.Device()
+	key := ledger.Sum(a.SPKI)
+	device := a.Device()
 	uses, err := s.records.unprovenKey(key)
-	if err != nil || uses.Blocklisted {
-		return nil, reason.New(reason.KeyBlocklisted, ""), err
+	if err != nil {
+		return nil, nil, err
+	}
+	if uses.Blocklisted {
+		return nil, reason.New(reason.KeyBlocklisted, ""), nil
 	}
 	if refusal, err := s.records.checkNoAdvance(a.Operator, key); refusal != nil || err != nil {
 		return nil, refusal, err
@@ -71,6 +81,9 @@ func foreignRecord(s *State, a *ledger.Foreign, now ledger.Millis) (*record.Key,
 		return nil, refusal, err
 	}
 	k, err := s.Key(a.ID())
+	if err != nil {
+		return nil, nil, err
+	}
 	switch {
 	case k == nil:
 		k = &record.Key{ID: a.ID(), KeyID: key, Owner: a.Operator, Device: device, Foreign: a.Vendor}
@@ -79,7 +92,7 @@ func foreignRecord(s *State, a *ledger.Foreign, now ledger.Millis) (*record.Key,
 	case len(k.Certificates) >= record.MaxCertificatesPerKey:
 		return nil, reason.New(reason.TooManyCertificates, ""), nil
 	}
-	return k, nil, err
+	return k, nil, nil
 }
 
 // foreignKeyFree checks that the operator's newest foreign record of a key allows another publication. It does if a
@@ -115,8 +128,12 @@ func foreignKeyFree(s *State, id, device ledger.Hash) (*reason.Error, error) {
 // operator certificate under it.
 func foreignNameFree(s *State, device, key ledger.Hash, now ledger.Millis) (*reason.Error, error) {
 	var d record.Device
-	if found, err := s.records.get(record.KindDevice, device[:], &d); err != nil || !found {
+	found, err := s.records.get(record.KindDevice, device[:], &d)
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	p, err := record.ReadPublication(s.records.raw, d.LogIndex)
 	if err != nil {
@@ -134,8 +151,12 @@ func foreignNameFree(s *State, device, key ledger.Hash, now ledger.Millis) (*rea
 		return reason.New(reason.DeviceHasAnotherKey, ""), nil
 	}
 	for _, index := range k.Issued {
-		if c, err := s.listed(index); err != nil || c.Status != ledger.Revoked && c.NotAfter >= int64(now/1000) {
-			return reason.New(reason.DeviceHasAnotherKey, ""), err
+		c, err := s.listed(index)
+		if err != nil {
+			return nil, err
+		}
+		if c.Status != ledger.Revoked && c.NotAfter >= int64(now/1000) {
+			return reason.New(reason.DeviceHasAnotherKey, ""), nil
 		}
 	}
 	return nil, nil
@@ -143,7 +164,8 @@ func foreignNameFree(s *State, device, key ledger.Hash, now ledger.Millis) (*rea
 
 // applyForeign applies the publication of a foreign device.
 func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
-	e, at := &op.Effects, op.at
+	e := &op.Effects
+	at := op.at
 	k, refusal, err := foreignRecord(f.st, a, e.Time)
 	if refusal != nil || err != nil {
 		return orBadEntries(refusal, err)
@@ -172,7 +194,10 @@ func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
 	f.st.records.write(record.KindKey, k.ID[:], k.Encode())
 	f.st.records.write(record.KindDevice, k.Device[:], record.Device{LogIndex: at}.Encode())
 	f.st.records.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
-	return errors.Join(f.st.records.countEndorsed(e.Endorser, e.Time, at), f.st.records.count(k.Owner[:], e.Time))
+	if err := f.st.records.countEndorsed(e.Endorser, e.Time, at); err != nil {
+		return err
+	}
+	return f.st.records.count(k.Owner[:], e.Time)
 }
 
 // serviceRevokes reports whether a status change is the revocation of a foreign device by its operator's service key.

@@ -35,7 +35,8 @@ func (val *validator) genesis(b *ledger.Block) error {
 		if err := g.check(&op); err != nil {
 			return bad("operation %d: %v", i, err)
 		}
-		op.Effects.Time, op.Effects.ProtocolVersion = b.Header.Time, g.consortium.RuleVersion
+		op.Effects.Time = b.Header.Time
+		op.Effects.ProtocolVersion = g.consortium.RuleVersion
 		if err := val.fold.apply(&op); err != nil {
 			return err
 		}
@@ -87,7 +88,8 @@ func genesisOrganisation(g *genesis, op *operation, o *ledger.Organisation) (*re
 }
 
 func genesisNamespace(g *genesis, op *operation, n *ledger.Namespace) (*reason.Error, error) {
-	op.Effects.Owner, op.Effects.Namespaces = new(n.Owner), []ledger.OrgID{g.id(op)}
+	op.Effects.Owner = new(n.Owner)
+	op.Effects.Namespaces = []ledger.OrgID{g.id(op)}
 	return g.fold.st.registry.namespace(g.id(op), n), nil
 }
 
@@ -123,7 +125,8 @@ func (g *genesis) bootstrap(c *ledger.Consortium) error {
 	if c.Main != nil && *c.Main == (ledger.Hash{}) || c.Main == nil && (c.Private || c.MainSet != nil) {
 		return fmt.Errorf("an additional channel must name its main channel")
 	}
-	g.consortium, g.members = c, m
+	g.consortium = c
+	g.members = m
 	return nil
 }
 

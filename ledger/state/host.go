@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,7 +29,9 @@ var _ contract.CommandHost = (*host)(nil)
 
 // failed records the first store error, and reports whether err is non-nil.
 func (h *host) failed(err error) bool {
-	h.failure = cmp.Or(h.failure, err)
+	if h.failure == nil {
+		h.failure = err
+	}
 	return err != nil
 }
 
@@ -48,10 +49,13 @@ func (h *host) open() (*record.Contract, *reason.Error) {
 func (h *host) load(rec *record.Contract, facts Facts) (contract.Contract, *reason.Error) {
 	code, err := facts.Contract(rec.Name, rec.Code, func() ([]byte, error) {
 		source, err := record.ReadSource(h.st.records.raw, rec.Parts)
-		if err == nil && source == nil {
-			err = fmt.Errorf("%w: the source of contract %s is missing", record.ErrBadRecord, rec.Name)
+		if err != nil {
+			return nil, err
 		}
-		return source, err
+		if source == nil {
+			return nil, fmt.Errorf("%w: the source of contract %s is missing", record.ErrBadRecord, rec.Name)
+		}
+		return source, nil
 	})
 	if errors.Is(err, contract.ErrCompile) || h.failed(err) {
 		return nil, reason.New(reason.BadContract, "%v", err)
@@ -66,7 +70,8 @@ func (h *host) Signers() []contract.Signer { return h.signers }
 // Charge implements contract.Host.
 func (h *host) Charge(units uint64) bool {
 	if h.exhausted || h.failure != nil || units > h.limit-h.work {
-		h.work, h.exhausted = h.limit, true
+		h.work = h.limit
+		h.exhausted = true
 		return false
 	}
 	h.work += units
@@ -209,7 +214,8 @@ func (h *host) Certificate(der []byte) *contract.Device {
 	if err != nil {
 		return nil
 	}
-	id, hash := ledger.Sum(cert.SPKI), ledger.Sum(der)
+	id := ledger.Sum(cert.SPKI)
+	hash := ledger.Sum(der)
 	if d := h.imported(id, &hash); d != nil {
 		d.Good = d.Good && cert.NotBefore <= h.context.Time.Unix()
 		return d
@@ -225,7 +231,8 @@ func (h *host) Certificate(der []byte) *contract.Device {
 	if i < 0 {
 		return nil
 	}
-	d, now := contractDevice(h.st.registry, id, k, h.now()), h.context.Time.Unix()
+	d := contractDevice(h.st.registry, id, k, h.now())
+	now := h.context.Time.Unix()
 	d.Good = d.Good && k.Certificates[i].Status == ledger.Good && cert.NotBefore <= now && now <= cert.NotAfter
 	return d
 }

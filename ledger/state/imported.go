@@ -25,8 +25,17 @@ type crossing struct {
 
 func (x *crossing) get(kind record.Kind, key []byte, v any) bool {
 	found, err := x.st.records.get(kind, key, v)
-	x.failure = cmp.Or(x.failure, err)
+	if err != nil {
+		x.fail(err)
+	}
 	return found
+}
+
+// fail records a failure of the store, unless there has been an earlier one.
+func (x *crossing) fail(err error) {
+	if x.failure == nil {
+		x.failure = err
+	}
 }
 
 func (x *crossing) put(kind record.Kind, key []byte, v any) {
@@ -51,7 +60,8 @@ func (x *crossing) check(args any) *reason.Error {
 // validateCrossing validates an import or a relay.
 func validateCrossing(val *validator, op *operation, args any) (*outcome, error) {
 	tx := op.tx
-	s, now := val.fold.st, val.header.Time
+	s := val.fold.st
+	now := val.header.Time
 	if a, ok := args.(*ledger.Import); ok {
 		refusal := s.registry.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised)
 		if refusal != nil {
@@ -61,23 +71,32 @@ func validateCrossing(val *validator, op *operation, args any) (*outcome, error)
 			return refuse(reason.New(reason.OrganisationState, "")), nil
 		}
 		refused, err := checkAppointmentWork(s.records, a.Organisation, now)
-		if a.Receipt != nil && refused != nil || err != nil {
-			return refused, err
+		if err != nil {
+			return nil, err
+		}
+		if a.Receipt != nil && refused != nil {
+			return refused, nil
 		}
 	}
 	x := &crossing{st: s, now: now}
-	if refusal := x.check(args); refusal != nil && x.failure == nil {
+	refusal := x.check(args)
+	if x.failure != nil {
+		return nil, x.failure
+	}
+	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	return nil, x.failure
+	return nil, nil
 }
 
 // applyCrossing applies an import or a relay. An import costs as much work as an appointment.
 func applyCrossing(f *applier, _ *operation, args any) error {
 	x := &crossing{st: f.st, now: f.head.Time}
-	if refusal := x.check(args); x.failure != nil {
+	refusal := x.check(args)
+	if x.failure != nil {
 		return x.failure
-	} else if refusal != nil {
+	}
+	if refusal != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, refusal)
 	}
 	for _, write := range x.writes {
@@ -97,7 +116,8 @@ func (x *crossing) mainSet(hash ledger.Hash) *ledger.MemberSet {
 		return nil
 	}
 	for ancestor := set; ancestor.Number > current.Number; {
-		hash, ancestor = ancestor.Previous, ledger.MemberSet{}
+		hash = ancestor.Previous
+		ancestor = ledger.MemberSet{}
 		x.get(record.KindMainSet, hash[:], &ancestor)
 	}
 	if hash != *x.st.channel.MainSet {
@@ -132,12 +152,15 @@ func (x *crossing) relayMembers(link ledger.MemberSetLink) *reason.Error {
 
 // proved checks that the member set with a hash has cosigned the proof of an entry. It returns nil otherwise.
 func (x *crossing) proved(members ledger.Hash, proof *tlog.Proof, entry []byte) *tlog.Verified {
-	if set := x.mainSet(members); set != nil {
-		if v, err := proof.Verify(set.Policy(0), tlog.LeafHash(entry)); err == nil {
-			return v
-		}
+	set := x.mainSet(members)
+	if set == nil {
+		return nil
 	}
-	return nil
+	v, err := proof.Verify(set.Policy(0), tlog.LeafHash(entry))
+	if err != nil {
+		return nil
+	}
+	return v
 }
 
 func (x *crossing) relayStatus(raw []byte) *reason.Error {
@@ -172,7 +195,10 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 		return reason.New(reason.MainProofOld, "")
 	}
 	chunk.Update(extra.Number, ledger.Chunk(extra.Chunk), at.Continuations)
-	chunk.Log, chunk.BlockTime, chunk.Size, chunk.AsOf = at.Log, at.BlockTime, v.Size, max(asOf, chunk.AsOf)
+	chunk.Log = at.Log
+	chunk.BlockTime = at.BlockTime
+	chunk.Size = v.Size
+	chunk.AsOf = max(asOf, chunk.AsOf)
 	x.put(record.KindMainChunk, Uint64Key(extra.Number), &chunk)
 	x.writes = append(x.writes, func() { x.st.channel.MainSet = &entry.Epoch.MemberSet })
 	return nil
@@ -203,7 +229,10 @@ func (x *crossing) publication(a *ledger.Import, c *record.ImportedCertificate) 
 	if v == nil {
 		return nil
 	}
-	c.LogIndex, c.Log, c.Cosigned, c.Published = proof.Index, v.Log(), v.Time, entry.Op.Effects.Time
+	c.LogIndex = proof.Index
+	c.Log = v.Log()
+	c.Cosigned = v.Time
+	c.Published = entry.Op.Effects.Time
 	return entry.Op.Effects.Device
 }
 
@@ -238,14 +267,19 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 			d.Certificates = slices.Delete(d.Certificates, own, own+1)
 		}
 		local, err := x.st.Key(key)
-		if x.failure = cmp.Or(x.failure, err); !known && (local != nil || x.st.registry.provenKey(key) != nil) {
+		if err != nil {
+			x.fail(err)
+			return nil // The caller checks x.failure first.
+		}
+		if !known && (local != nil || x.st.registry.provenKey(key) != nil) {
 			return reason.New(reason.NotAuthorised, "the key is published or registered in this channel")
 		}
 		device := x.publication(a, &c)
 		if device == nil {
 			return reason.New(reason.MainProof, "")
 		}
-		d.Device, d.Certificates = *device, append(d.Certificates, c)
+		d.Device = *device
+		d.Certificates = append(d.Certificates, c)
 	}
 	chunk := x.chunkOf(c)
 	switch {
@@ -284,13 +318,18 @@ func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
 	}
 	h.Charge(contract.ReadWork * uint64(len(d.Certificates)))
 	good, err := d.Good(h.st.records.raw, h.now())
+	if h.failed(err) {
+		return nil
+	}
 	if der != nil && good {
 		d.Certificates = slices.DeleteFunc(d.Certificates, func(c record.ImportedCertificate) bool {
 			return c.DER != *der
 		})
 		good, err = d.Good(h.st.records.raw, h.now())
+		if h.failed(err) {
+			return nil
+		}
 	}
-	h.failed(err)
 	return &contract.Device{ID: d.Device, KeyID: key, Good: good}
 }
 

@@ -30,9 +30,12 @@ func (val *validator) instance(owner ledger.OrgID, prof *profile.Profile, cert *
 		return nil, nil
 	}
 	bound, err := val.fold.st.Instance(id)
-	switch {
-	case err != nil || bound == nil:
+	if err != nil {
 		return nil, err
+	}
+	switch {
+	case bound == nil:
+		return nil, nil
 	case bound.Owner != owner:
 		return refuse(reason.New(reason.InstanceOfAnother, "%s", id)), nil
 	case !keepsName(bound, uint64(prof.ID), cert):
@@ -51,8 +54,11 @@ func keepsName(bound *record.Instance, id uint64, cert *profile.Certificate) boo
 func (s *State) Instance(id profile.Instance) (*record.Instance, error) {
 	var r record.Instance
 	ok, err := s.records.get(record.KindInstance, id[:], &r)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	return &r, nil
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -15,14 +14,20 @@ import (
 // The check for a duplicate comes first, so that a service that resubmits after a crash learns that the certificate is
 // published.
 func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, error) {
-	tx, x, e := op.tx, op.parsed, &op.Effects
-	s, cert, pub := val.fold.st, x.Certificate, ledger.PublicationOf(a)
+	tx := op.tx
+	x := op.parsed
+	e := &op.Effects
+	s := val.fold.st
+	cert := x.Certificate
+	pub := ledger.PublicationOf(a)
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
-	if index, found, err := record.FindOperatorCertificate(s.records.raw, ledger.Sum(cert.Raw)); err != nil {
+	index, found, err := record.FindOperatorCertificate(s.records.raw, ledger.Sum(cert.Raw))
+	if err != nil {
 		return nil, err
-	} else if found {
+	}
+	if found {
 		return &outcome{code: reason.AlreadyPublished, logIndex: index}, nil
 	}
 	v, refusal := s.registry.issuer(pub, tx.Tx.Signers, val.header.Time)
@@ -68,10 +73,15 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	}
 	// Admission rules read the effects, so these come first. The signature costs most, so it comes last.
 	v.recordEvidence(e, namespaces)
-	e.Possession, e.Profile, e.ServiceKey = ledger.PossessionAttested, ledger.OperatorProfile, &service
-	e.PrivateNames, e.ChallengeOnly, e.Advance = private, cert.ChallengeOnly(), start.effect()
+	e.Possession = ledger.PossessionAttested
+	e.Profile = ledger.OperatorProfile
+	e.ServiceKey = &service
+	e.PrivateNames = private
+	e.ChallengeOnly = cert.ChallengeOnly()
+	e.Advance = start.effect()
 	if device != nil {
-		e.Device, e.Foreign = &device.Device, device.Foreign != ""
+		e.Device = &device.Device
+		e.Foreign = device.Foreign != ""
 	}
 	if refused, err := val.rules("issue", v.line, v.org, prof, x, e); refused != nil || err != nil {
 		return refused, err
@@ -85,13 +95,15 @@ func (r *registry) operatorNames(
 	ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate,
 ) (namespaces []ledger.OrgID, private []string, refusal *reason.Error) {
 	owned := *cert
-	owned.DeviceSerial, owned.DNSNames = "", nil
+	owned.DeviceSerial = ""
+	owned.DNSNames = nil
 	for _, name := range cert.DNSNames {
 		if !r.ownerless(name) {
 			owned.DNSNames = append(owned.DNSNames, name)
 			continue
 		}
-		if private = append(private, name); len(private) > ledger.MaxPrivateNames {
+		private = append(private, name)
+		if len(private) > ledger.MaxPrivateNames {
 			return nil, nil, reason.New(reason.NameNotOwned, "more than %d private names", ledger.MaxPrivateNames)
 		}
 		if refusal := r.checkPrivateWildcard(ca, name); refusal != nil {
@@ -184,15 +196,22 @@ func attestable(s *State, key ledger.Hash, operator ledger.OrgID, device *record
 		return nil, nil // enrolled has checked it
 	}
 	k, err := s.keyRecordFor(operator, key)
-	if err == nil && k == nil && device != nil {
+	if err != nil {
+		return nil, err
+	}
+	if k == nil && device != nil {
 		// The vendor could otherwise stop an independent device's renewals, by publishing their key as another device.
-		if k, err = s.keyRecordFor(device.Owner, key); k != nil && device.Independent() && k.Device != device.Device {
+		k, err = s.keyRecordFor(device.Owner, key)
+		if err != nil {
+			return nil, err
+		}
+		if k != nil && device.Independent() && k.Device != device.Device {
 			k = nil
 		}
 	}
 	switch {
-	case err != nil || k == nil:
-		return nil, err
+	case k == nil:
+		return nil, nil
 	case k.Blocklisted:
 		return reason.New(reason.KeyBlocklisted, ""), nil
 	case k.Successor != nil:
@@ -211,17 +230,23 @@ func (s *State) OperatorCertificate(index uint64) (*record.OperatorCertificate, 
 // listed returns the operator certificate at a log index that another record refers to. It fails if there is none.
 func (s *State) listed(index uint64) (*record.OperatorCertificate, error) {
 	c, err := s.OperatorCertificate(index)
-	if err == nil && c == nil {
-		err = fmt.Errorf("%w: log entry %d is not an operator certificate", record.ErrBadRecord, index)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	if c == nil {
+		return nil, fmt.Errorf("%w: log entry %d is not an operator certificate", record.ErrBadRecord, index)
+	}
+	return c, nil
 }
 
 // applyIssue applies the publication of an operator certificate. Its consequences are its own entry, then the
 // certificate that it replaces, if any.
 func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
-	x, at := op.parsed, op.at
-	e, cert, pub := &op.Effects, x.Certificate, ledger.PublicationOf(a)
+	x := op.parsed
+	at := op.at
+	e := &op.Effects
+	cert := x.Certificate
+	pub := ledger.PublicationOf(a)
 	if cert == nil || e.Owner == nil || e.ServiceKey == nil || (e.Device == nil) != (a.Device == nil) {
 		return fmt.Errorf("%w: the effects do not match the operator certificate", ErrBadEntries)
 	}
@@ -262,8 +287,10 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 	}
 	op.consequences = runs
 	// A bulk revocation of either the service key or the CA must find the entry.
-	return errors.Join(f.st.records.countEndorsed(e.ServiceKey, e.Time, at),
-		f.st.records.countEndorsed(e.Endorser, e.Time, at))
+	if err := f.st.records.countEndorsed(e.ServiceKey, e.Time, at); err != nil {
+		return err
+	}
+	return f.st.records.countEndorsed(e.Endorser, e.Time, at)
 }
 
 // attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or
@@ -315,9 +342,11 @@ func (f *applier) attach(
 func indexOperator(
 	l *layer, rec *record.OperatorCertificate, cert *profile.Certificate, issuer []byte, now ledger.Millis,
 ) error {
-	if taken, err := l.certIDTaken(cert, issuer); err != nil {
+	taken, err := l.certIDTaken(cert, issuer)
+	if err != nil {
 		return err
-	} else if taken {
+	}
+	if taken {
 		return fmt.Errorf("%w: a CertID is published twice", ErrBadEntries)
 	}
 	key, err := l.unprovenKey(rec.Key)
@@ -325,8 +354,10 @@ func indexOperator(
 		return err
 	}
 	user := userOf(&key, rec.Owner)
-	rec.Previous, user.Newest = user.Newest, rec.LogIndex
-	der, entry := ledger.Sum(cert.Raw), record.PublicationKey(rec.LogIndex)
+	rec.Previous = user.Newest
+	user.Newest = rec.LogIndex
+	der := ledger.Sum(cert.Raw)
+	entry := record.PublicationKey(rec.LogIndex)
 	pub := record.Publication{
 		LogIndex:  rec.LogIndex,
 		Key:       rec.Key,

@@ -61,6 +61,7 @@ func (l *layer) get(kind record.Kind, key []byte, v any) (bool, error) {
 	return record.Getter(l.raw).Into(kind, key, v)
 }
 
+// raw returns an encoded record, or nil if it does not exist.
 func (l *layer) raw(kind record.Kind, key []byte) ([]byte, error) {
 	if filtered(kind, key) && !l.filter.MayHave(key) {
 		return nil, nil

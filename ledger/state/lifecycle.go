@@ -1,7 +1,6 @@
 package state
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -39,8 +38,11 @@ func currentDevice(s *State, step ledger.LifecycleStep) (*record.Key, *reason.Er
 	case k.Foreign != "": // Another key may have taken over the device's name.
 		var d record.Device
 		_, err := s.records.get(record.KindDevice, k.Device[:], &d)
-		if err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
-			return nil, reason.New(reason.KeySuperseded, ""), err
+		if err != nil {
+			return nil, nil, err
+		}
+		if d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
+			return nil, reason.New(reason.KeySuperseded, ""), nil
 		}
 	}
 	return k, nil, nil
@@ -62,7 +64,8 @@ func keyIn(step ledger.LifecycleStep) []byte {
 func stepAuthority(
 	r *registry, signers []ledger.Hash, step ledger.LifecycleStep, k *record.Key, now ledger.Millis,
 ) (ledger.Authority, *reason.Error) {
-	holder, by := r.enoughAdmins(k.Holder(), signers), ledger.ByHolder
+	holder := r.enoughAdmins(k.Holder(), signers)
+	by := ledger.ByHolder
 	if k.HolderID.IsZero() {
 		by = ledger.ByOwner
 	}
@@ -263,7 +266,8 @@ func activate(r *registry, p *stepResult, a *ledger.Activate, at uint64, now led
 
 // rekey moves a device's lifecycle data from the record of its old key to that of the new key.
 func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Error {
-	k, self := p.key, len(a.SPKI) > 0
+	k := p.key
+	self := len(a.SPKI) > 0
 	switch {
 	case k.Blocklisted && ended.Authority != ledger.ByOwner:
 		return reason.New(reason.OwnerAlone, "")
@@ -303,7 +307,8 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Er
 		Issued:     k.Issued,
 		Overruled:  k.Overruled && use != nil && use.Status != ledger.Revoked,
 	}
-	k.Denied, k.Issued = nil, nil
+	k.Denied = nil
+	k.Issued = nil
 	p.runs = append(p.runs, ledger.Run{First: ended.Cause, Count: 1, Status: ledger.Good})
 	k.HolderID = ledger.OrgID{}
 	return nil
@@ -408,15 +413,21 @@ func (f *applier) rekey(l *ledger.OpEntry, a *ledger.Rekey, p *stepResult, x *Ex
 	}
 	issuer := f.st.registry.issuerBits(pub, x.Certificate)
 	if a.CA != nil {
-		if taken, err := f.st.records.certIDTaken(x.Certificate, issuer); taken || err != nil {
-			return errors.Join(fmt.Errorf("%w: a CertID is published twice", ErrBadEntries), err)
+		taken, err := f.st.records.certIDTaken(x.Certificate, issuer)
+		if err != nil {
+			return err
+		}
+		if taken {
+			return fmt.Errorf("%w: a CertID is published twice", ErrBadEntries)
 		}
 	}
 	next, err := f.st.records.newKeyRecord(x.SPKI, &l.Effects)
 	if err != nil {
 		return err
 	}
-	p.key.Successor, p.next.ID, p.next.KeyID = &next.ID, next.ID, next.KeyID
+	p.key.Successor = &next.ID
+	p.next.ID = next.ID
+	p.next.KeyID = next.KeyID
 	f.st.records.put(record.KindDevice, p.key.Device[:], record.Device{LogIndex: at})
 	return f.st.records.certify(p.next, &l.Effects, x, issuer, at)
 }

@@ -13,7 +13,9 @@ import (
 // device, the signers, the step itself, the new certificate of a rekey, and last the proof of possession, which is the
 // most expensive.
 func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleStep) (*outcome, error) {
-	s, tx, e := val.fold.st, op.tx, &op.Effects
+	s := val.fold.st
+	tx := op.tx
+	e := &op.Effects
 	k, refusal, err := currentDevice(s, step)
 	if err != nil {
 		return nil, err
@@ -41,8 +43,13 @@ func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleS
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
-	owner, device := k.Owner, k.Device
-	e.Owner, e.Device, e.Runs, e.HolderID, e.Authority = &owner, &device, p.runs, p.holder(), by
+	owner := k.Owner
+	device := k.Device
+	e.Owner = &owner
+	e.Device = &device
+	e.Runs = p.runs
+	e.HolderID = p.holder()
+	e.Authority = by
 	e.Overruled = p.overruled()
 	switch a := step.(type) {
 	case *ledger.Activate:
@@ -72,12 +79,15 @@ func (val *validator) possession(step ledger.LifecycleStep, org ledger.OrgID, sp
 // rekey validates the new certificate of a rekey. It applies the checks of a publication, except that the device must
 // be that of the old key and the new key must have neither a proven record nor one of this owner.
 func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *ledger.Effects) (*outcome, error) {
-	s, pub := val.fold.st, ledger.PublicationOf(a)
+	s := val.fold.st
+	pub := ledger.PublicationOf(a)
 	v, refused := val.rekeyEndorser(tx, pub, x, *e.Owner)
 	if refused != nil {
 		return refused, nil
 	}
-	endorser, line, org := v.keyID(), v.line, v.org
+	endorser := v.keyID()
+	line := v.line
+	org := v.org
 	cert := x.Certificate
 	if cert == nil {
 		return refuseError(x.NoParse), nil
@@ -93,10 +103,15 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 		return refuse(reason.New(reason.KeyPublishedBefore, "")), nil
 	}
 	// The device would otherwise lose its good certificate, and get one that is not.
-	if start, err := s.records.startOf(*e.Owner, x); start.decisive() != nil || err != nil {
-		return refuse(reason.New(reason.StatusInAdvance, "")), err
+	start, err := s.records.startOf(*e.Owner, x)
+	if err != nil {
+		return nil, err
 	}
-	if cert, refused = v.identify(cert, a.Profile, e); refused != nil {
+	if start.decisive() != nil {
+		return refuse(reason.New(reason.StatusInAdvance, "")), nil
+	}
+	cert, refused = v.identify(cert, a.Profile, e)
+	if refused != nil {
 		return refused, nil
 	}
 	prof, refused := val.profile(pub, cert, org)
@@ -120,14 +135,19 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 		return refused, err
 	}
 	protection := uint64(0)
-	e.Evidence, e.Protection, e.Possession = ledger.EvidenceLine, &protection, rekeyPossession(a)
+	e.Evidence = ledger.EvidenceLine
+	e.Protection = &protection
+	e.Possession = rekeyPossession(a)
 	switch {
 	case v.ca != nil:
 		e.Evidence = ledger.EvidenceChain
 	case endorser == nil:
 		e.Evidence = ledger.EvidenceOwner
 	}
-	e.Endorser, e.Namespaces, e.Profile, e.Unproven = endorser, namespaces, a.Profile, startsUnproven(nil, e)
+	e.Endorser = endorser
+	e.Namespaces = namespaces
+	e.Profile = a.Profile
+	e.Unproven = startsUnproven(nil, e)
 	if refused, err := val.rules("rekey", line, org, prof, x, e); refused != nil || err != nil {
 		return refused, err
 	}
@@ -149,10 +169,13 @@ func (val *validator) rekeyEndorser(
 	r := val.fold.st.registry
 	if pub.CA != nil {
 		v, refused := val.chain(tx, pub, x)
-		if refused == nil && v.ca.Owner != owner {
-			refused = refuse(reason.New(reason.CAOfAnotherOwner, ""))
+		if refused != nil {
+			return nil, refused
 		}
-		return v, refused
+		if v.ca.Owner != owner {
+			return nil, refuse(reason.New(reason.CAOfAnotherOwner, ""))
+		}
+		return v, nil
 	}
 	for _, id := range tx.Tx.Signers {
 		if k := r.keys[id]; k != nil && k.Role == record.KeyRoleLine && k.Owner == owner {

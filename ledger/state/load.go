@@ -34,7 +34,8 @@ func Load(store Loader, frontier tlog.Frontier) (*State, error) {
 // the same answers, but reads the store more often until [State.LoadFilter] has finished.
 func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 	s := Empty(store)
-	s.frontier, s.records.filter.partial = frontier, true
+	s.frontier = frontier
+	s.records.filter.partial = true
 	if ok, err := s.records.get(record.KindChannel, nil, &s.channel); err != nil || !ok {
 		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
 	}
@@ -45,38 +46,56 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 	if err := s.loadMemberSets(store); err != nil {
 		return nil, fmt.Errorf("loading the state: the member sets: %w", err)
 	}
-	err := firstError(
-		load(store, record.KindOrg, len(ledger.OrgID{}), func(k []byte, v *record.Org) {
-			s.registry.orgs[ledger.OrgID(k)] = v
-		}),
-		load(store, record.KindNamespace, len(ledger.OrgID{}), func(k []byte, v *record.GrantedNamespace) {
-			s.registry.add(ledger.OrgID(k), v)
-		}),
-		load(store, record.KindRegistry, len(ledger.Hash{}), func(k []byte, v *record.RegisteredKey) {
-			s.registry.keys[ledger.Hash(k)] = v
-		}),
-		load(store, record.KindCA, len(ledger.Hash{}), func(k []byte, v *record.CA) {
-			s.registry.putCA(ledger.Hash(k), v)
-		}),
-		load(store, record.KindProposal, 8, func(k []byte, v *record.Proposal) {
-			if v.State.Live() {
-				s.registry.proposals[binary.BigEndian.Uint64(k)] = v
-			}
-		}),
-		s.registry.loadRules(store), s.registry.loadCrashes(store), s.loadAdmission(), s.loadChunks(store))
-	if err != nil {
+	if err := s.registry.loadRecords(store); err != nil {
+		return nil, fmt.Errorf("loading the state: %w", err)
+	}
+	if err := s.loadAdmission(); err != nil {
+		return nil, fmt.Errorf("loading the state: %w", err)
+	}
+	if err := s.loadChunks(store); err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}
 	return s, nil
 }
 
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
+// loadRecords reads the organisations, namespaces, keys, CAs, pending proposals, admission rules and crashes.
+func (r *registry) loadRecords(store Loader) error {
+	err := load(store, record.KindOrg, len(ledger.OrgID{}), func(k []byte, v *record.Org) {
+		r.orgs[ledger.OrgID(k)] = v
+	})
+	if err != nil {
+		return err
 	}
-	return nil
+	err = load(store, record.KindNamespace, len(ledger.OrgID{}), func(k []byte, v *record.GrantedNamespace) {
+		r.add(ledger.OrgID(k), v)
+	})
+	if err != nil {
+		return err
+	}
+	err = load(store, record.KindRegistry, len(ledger.Hash{}), func(k []byte, v *record.RegisteredKey) {
+		r.keys[ledger.Hash(k)] = v
+	})
+	if err != nil {
+		return err
+	}
+	err = load(store, record.KindCA, len(ledger.Hash{}), func(k []byte, v *record.CA) {
+		r.putCA(ledger.Hash(k), v)
+	})
+	if err != nil {
+		return err
+	}
+	err = load(store, record.KindProposal, 8, func(k []byte, v *record.Proposal) {
+		if v.State.Live() {
+			r.proposals[binary.BigEndian.Uint64(k)] = v
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.loadRules(store); err != nil {
+		return err
+	}
+	return r.loadCrashes(store)
 }
 
 func load[T any](store Loader, kind record.Kind, size int, add func(key []byte, v *T)) error {
@@ -105,7 +124,10 @@ func (s *State) LoadFilter(ctx context.Context, store Loader) error {
 		record.KindAdvance,
 	} {
 		for rec, err := range store.Records(kind, nil) {
-			if err := firstError(err, ctx.Err()); err != nil {
+			if err != nil {
+				return err
+			}
+			if err := ctx.Err(); err != nil {
 				return err
 			}
 			if !filtered(kind, rec.Key) {

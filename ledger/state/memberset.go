@@ -33,10 +33,10 @@ func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 	}
 	signed, refusal := now.Signers(next, ledger.MemberSetLink{Document: c.Document, Signatures: c.Signatures},
 		profile.VerifySPKI)
-	if refusal == nil {
-		refusal = now.Consented(next, signed)
-	}
 	if refusal != nil {
+		return nil, refusal, nil
+	}
+	if refusal := now.Consented(next, signed); refusal != nil {
 		return nil, refusal, nil
 	}
 	refusal, err := checkMembers(s, next)
@@ -45,7 +45,8 @@ func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 
 // checkMembers checks the organisations and the new keys of the next member set. An error means that the store failed.
 func checkMembers(s *State, next *ledger.MemberSet) (*reason.Error, error) {
-	r, now := s.registry, s.registry.newestSet()
+	r := s.registry
+	now := s.registry.newestSet()
 	for i := range next.Members {
 		old := now.ByNumber(next.Members[i].Number)
 		if refusal := r.registered(&next.Members[i], old == nil); refusal != nil {
@@ -155,17 +156,20 @@ func (f *applier) scheduleMembers(document []byte, signatures []ledger.MemberSig
 	if err != nil {
 		return err
 	}
-	f.st.registry.next, f.st.registry.announced = next, ledger.NewMemberHistory(next.MemberSet)
+	f.st.registry.next = next
+	f.st.registry.announced = ledger.NewMemberHistory(next.MemberSet)
 	return nil
 }
 
 // changeIn returns the change of the member set in a proposal, or nil. A valid proposal has at most one.
 func changeIn(p *ledger.Propose) *ledger.MemberSetChange {
 	for _, raw := range p.Bodies {
-		if _, args, err := ledger.ParseBody(raw); err == nil {
-			if c, ok := args.(*ledger.MemberSetChange); ok {
-				return c
-			}
+		_, args, err := ledger.ParseBody(raw)
+		if err != nil {
+			continue
+		}
+		if c, ok := args.(*ledger.MemberSetChange); ok {
+			return c
 		}
 	}
 	return nil
@@ -213,12 +217,15 @@ func signedVote(p *record.Proposal, v *ledger.Vote, signers []ledger.Hash, m *le
 	}
 	link := ledger.MemberSetLink{Document: c.Document, Signatures: v.Signatures}
 	signed, refusal := m.Signers(m, link, profile.VerifySPKI) // only current members count
+	if refusal != nil {
+		return refusal
+	}
 	for _, id := range signers {
-		if refusal == nil && !signed[id] {
-			refusal = reason.New(reason.MemberSetSignatures, "key %x signed the vote and not the member set", id[:8])
+		if !signed[id] {
+			return reason.New(reason.MemberSetSignatures, "key %x signed the vote and not the member set", id[:8])
 		}
 	}
-	return refusal
+	return nil
 }
 
 // signVotes replaces the voters' earlier signatures on a proposal's member set with those in the new vote.
@@ -228,7 +235,8 @@ func signVotes(rec *record.Proposal, v *ledger.Vote, by []uint64, m *ledger.Memb
 			return ledger.Sum(m.ByNumber(n).Keys[ledger.KeyGovernance]) == s.Key
 		})
 	})
-	if rec.Signatures = ledger.JoinSignatures(kept, v.Signatures); len(rec.Signatures) == 0 {
+	rec.Signatures = ledger.JoinSignatures(kept, v.Signatures)
+	if len(rec.Signatures) == 0 {
 		rec.Signatures = nil
 	}
 }
@@ -268,7 +276,8 @@ func (f *applier) beginMembers() {
 	}
 	f.st.records.put(record.KindMemberSet, Uint64Key(next.Number), next.StoredMemberSet)
 	f.addGovernance(next)
-	r.next, r.announced = nil, nil
+	r.next = nil
+	r.announced = nil
 	r.addMemberSet(next)
 	f.st.channel.MemberSet = next.Document
 }

@@ -51,7 +51,8 @@ func setListed(lists map[nameKey][]ledger.OrgID, key nameKey, id ledger.OrgID, l
 		list = append(list, id)
 		slices.SortFunc(list, compareIDs)
 	}
-	if lists[key] = list; len(list) == 0 {
+	lists[key] = list
+	if len(list) == 0 {
 		delete(lists, key)
 	}
 }

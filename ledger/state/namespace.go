@@ -71,7 +71,8 @@ func enactNamespaceChange(e *enactment, c *ledger.NamespaceChange) (*reason.Erro
 	}
 	rec := *e.st.registry.namespaces[c.Namespace]
 	if c.Action == ledger.TransferNamespace {
-		rec.Owner, rec.Evidence = *c.Owner, c.Evidence
+		rec.Owner = *c.Owner
+		rec.Evidence = c.Evidence
 	} else {
 		rec.Ended = e.by.decision
 	}

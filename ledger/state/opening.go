@@ -41,7 +41,10 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 //
 // The state then refuses an opening without a reset. A dishonest proposer could otherwise leave it out, and have the
 // members accept a block that every auditor refuses.
-func (s *State) ResetClock(r *ledger.ClockReset) { s.channel.Time, s.clockReset = r.To, true }
+func (s *State) ResetClock(r *ledger.ClockReset) {
+	s.channel.Time = r.To
+	s.clockReset = true
+}
 
 // checkLog checks that a header belongs to this state's log, or starts a later log with a valid opening.
 func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {

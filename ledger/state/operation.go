@@ -43,7 +43,8 @@ func (op *operation) checkPosition(inGenesis bool) error {
 
 // operation validates one operation. If it is accepted, operation applies it and returns its log entry.
 func (val *validator) operation(tx *ledger.Parsed, position int, txIndex, at uint64) ([]byte, *outcome, error) {
-	val.called, val.writes = nil, nil
+	val.called = nil
+	val.writes = nil
 	body := tx.Bodies[position]
 	x := val.facts.Operation(tx.Tx.Bodies[position], body)
 	if x.Err != nil {
@@ -57,7 +58,9 @@ func (val *validator) operation(tx *ledger.Parsed, position int, txIndex, at uin
 	if op.handler.validate == nil { // It belongs in genesis or in a proposal.
 		return nil, &outcome{code: reason.NotGenesis}, nil
 	}
-	op.tx, op.Effects.Time, op.Effects.ProtocolVersion = tx, val.header.Time, val.fold.st.channel.ProtocolVersion
+	op.tx = tx
+	op.Effects.Time = val.header.Time
+	op.Effects.ProtocolVersion = val.fold.st.channel.ProtocolVersion
 	if refused, err := op.handler.validate(val, op, x.Args); refused != nil || err != nil {
 		return nil, refused, err
 	}
@@ -79,7 +82,8 @@ func (val *validator) accept(op *operation) ([]byte, error) {
 		val.writes = append(val.writes, op.writes[i].Encode())
 	}
 	e := &op.Effects
-	e.Runs, e.BulkRevocations = append(e.Runs, op.consequences...), val.fold.bulkRevocations
+	e.Runs = append(e.Runs, op.consequences...)
+	e.BulkRevocations = val.fold.bulkRevocations
 	if op.parsed.Op == ledger.OpIssue && len(op.consequences) > 1 {
 		e.Authority = ledger.ByLineKey // It replaces a certificate.
 	}

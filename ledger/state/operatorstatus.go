@@ -21,10 +21,13 @@ func (f *applier) logged(op *operation) error {
 		return err
 	}
 	op.Effects.Runs = all[:own]
-	if err = f.apply(op); err == nil && !slices.Equal(op.consequences, all[own:]) {
-		err = fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadEntries, op.at)
+	if err := f.apply(op); err != nil {
+		return err
 	}
-	return err
+	if !slices.Equal(op.consequences, all[own:]) {
+		return fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadEntries, op.at)
+	}
+	return nil
 }
 
 // ownRuns returns the number of leading runs in an entry's effects that belong to the entry itself or to the record
@@ -38,8 +41,11 @@ func (s *State) ownRuns(args any, e *ledger.Effects, at uint64) (int, error) {
 		return len(e.Runs), nil
 	}
 	k, err := s.Key(c.Target)
-	if err != nil || k == nil {
-		return len(e.Runs), err
+	if err != nil {
+		return 0, err
+	}
+	if k == nil {
+		return len(e.Runs), nil
 	}
 	record := targets(k, compromiseOf(k.ID)) // all its certificates and its activation
 	for i, r := range e.Runs {
@@ -53,21 +59,31 @@ func (s *State) ownRuns(args any, e *ledger.Effects, at uint64) (int, error) {
 // consequences applies what a status change means for entries outside its target, and returns their runs.
 func (f *applier) consequences(c *ledger.StatusChange, e *ledger.Effects, at uint64) ([]ledger.Run, error) {
 	runs, err := f.followDevice(c, e, at)
-	if err != nil || !blocklists(c) {
-		return runs, err
+	if err != nil {
+		return nil, err
+	}
+	if !blocklists(c) {
+		return runs, nil
 	}
 	key, err := f.st.keyIDOf(c.Target)
-	if err != nil || !reportsCompromise(c, key, f.tx.Tx.Signers) {
-		return runs, err
+	if err != nil {
+		return nil, err
+	}
+	if !reportsCompromise(c, key, f.tx.Tx.Signers) {
+		return runs, nil
 	}
 	elsewhere, err := f.blocklistEverywhere(key, *e, at)
-	return append(runs, elsewhere...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(runs, elsewhere...), nil
 }
 
 // setOperator gives an operator certificate a status, and returns the run for it.
 func (l *layer) setOperator(c *record.OperatorCertificate, to record.EntryStatus) ledger.Run {
 	if to.Status == ledger.Good {
-		to.Reason, to.Authority = 0, 0
+		to.Reason = 0
+		to.Authority = 0
 	}
 	c.EntryStatus = to
 	l.put(record.KindOperator, record.PublicationKey(c.LogIndex), c)
@@ -86,8 +102,11 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 		return nil, nil
 	}
 	k, err := f.st.Key(c.Target)
-	if err != nil || k == nil {
+	if err != nil {
 		return nil, err
+	}
+	if k == nil {
+		return nil, nil
 	}
 	_, rekey := args.(*ledger.Rekey)
 	old := k.KeyID
@@ -105,11 +124,11 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 		if rekey && cert.Key == old {
 			device = ledger.Revoked
 		}
-		switch before, after := *cert, follow(cert, device, c.Action); {
-		case after != before.Status:
+		// If the status stays, DeviceSuspended can change only while SuspendedBy is set. No rule reads it then, so the
+		// record is not written.
+		after := follow(cert, device, c.Action)
+		if after != cert.Status {
 			runs = append(runs, f.st.records.setOperator(cert, statusBy(after, c, e, at)))
-		case *cert != before:
-			f.st.records.put(record.KindOperator, record.PublicationKey(index), cert)
 		}
 	}
 	return runs, nil
@@ -175,7 +194,8 @@ func (val *validator) operatorChange(
 	if refusal := operatorStep(cert, device, c, by); refusal != nil {
 		return refuse(refusal), nil
 	}
-	e.Owner, e.Authority = &cert.Owner, by
+	e.Owner = &cert.Owner
+	e.Authority = by
 	return nil, nil
 }
 
@@ -319,9 +339,7 @@ func operatorTarget(
 	s *State, c *ledger.StatusChange, k *record.Key,
 ) (cert *record.OperatorCertificate, ok bool, err error) {
 	if c.LogIndex != nil {
-		if k != nil && slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool {
-			return t.LogIndex == *c.LogIndex
-		}) {
+		if k != nil && hasCertificateAt(k, *c.LogIndex) {
 			return nil, false, nil
 		}
 		cert, err = s.OperatorCertificate(*c.LogIndex)

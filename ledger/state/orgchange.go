@@ -100,7 +100,8 @@ func changed(o *record.Org, c *ledger.OrganisationChange) *record.Org {
 	set(&next.LegacyRSA, c.LegacyRSA)
 	set(&next.State, c.State)
 	if c.Admins != nil {
-		next.AdminM, next.AdminKeys = c.AdminM, nil
+		next.AdminM = c.AdminM
+		next.AdminKeys = nil
 		for _, a := range c.Admins {
 			next.AdminKeys = append(next.AdminKeys, a.SPKI)
 		}
@@ -169,7 +170,8 @@ func (r *registry) isMember(org ledger.OrgID) bool {
 
 // validateOrganisationChange validates an operation in which an organisation's admins change its admin keys.
 func validateOrganisationChange(val *validator, op *operation, c *ledger.OrganisationChange) (*outcome, error) {
-	s, e := val.fold.st, &op.Effects
+	s := val.fold.st
+	e := &op.Effects
 	o := s.registry.orgs[c.Organisation]
 	switch {
 	case c.Granted():
@@ -181,15 +183,15 @@ func validateOrganisationChange(val *validator, op *operation, c *ledger.Organis
 	case o.State == ledger.OrgSuspended: // its admin keys may have been stolen
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
-	refusal, err := checkOrganisationChange(s, c)
-	if refusal == nil && err == nil {
-		refusal = s.registry.checkKeyLimit(c.Organisation, len(addedAdmins(o, c)))
-	}
-	if refusal != nil || err != nil {
+	if refusal, err := checkOrganisationChange(s, c); refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
+	if refusal := s.registry.checkKeyLimit(c.Organisation, len(addedAdmins(o, c))); refusal != nil {
+		return refuse(refusal), nil
+	}
 	owner := c.Organisation
-	e.Owner, e.Authority = &owner, ledger.ByOwner
+	e.Owner = &owner
+	e.Authority = ledger.ByOwner
 	return nil, nil
 }
 

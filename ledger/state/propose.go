@@ -42,15 +42,17 @@ func (r *registry) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, b
 
 // validatePropose validates a proposal. Its operations must be valid now, and are checked again when they take effect.
 func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome, error) {
-	s, tx, at := val.fold.st, op.tx, op.at
+	s := val.fold.st
+	tx := op.tx
+	at := op.at
 	by, refusal := s.registry.authorOf(tx.Tx.Signers)
 	if len(by.members) > 1 || by.members == nil && !onlyInstalls(p) {
-		refusal = reason.New(reason.NotAMember, "")
-	}
-	if refusal == nil {
-		refusal = by.checkActive(s.registry)
+		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
 	if refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal := by.checkActive(s.registry); refusal != nil {
 		return refuse(refusal), nil
 	}
 	if p.Expires <= val.header.Time || p.Expires > val.header.Time+ledger.MaxProposalAhead {
@@ -62,11 +64,16 @@ func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome
 	if refused, err := val.checkTextQuota(by, tx); refused != nil || err != nil {
 		return refused, err
 	}
-	// Removing privileges must never be delayed, and granting them must wait for at least the consortium's delay.
+
 	need, refusal := val.fold.ballotOf(p)
-	switch refusal = cmp.Or(refusal, val.fold.checkNoOtherNewcomer(p)); {
-	case refusal != nil:
+	if refusal != nil {
 		return refuse(refusal), nil
+	}
+	if refusal := val.fold.checkNoOtherNewcomer(p); refusal != nil {
+		return refuse(refusal), nil
+	}
+	// Removing privileges must never be delayed, and granting them must wait for at least the consortium's delay.
+	switch {
 	case need.removes && p.Delay > 0:
 		return refuse(reason.New(reason.DelayNotAllowed, "")), nil
 	case need.grants && p.Delay < s.channel.Delay:
@@ -75,20 +82,18 @@ func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome
 	if p.Work() > tx.Tx.Work { // The dry run already reads the sources.
 		return refuse(reason.New(reason.OutOfWork, "")), nil
 	}
+
 	attempt := val.fold.fork(len(p.Bodies)) // a dry run
 	attempt.dryRun = true
 	refusal, err := attempt.enact(by.proposal(p), provenance{logIndex: at, decision: at})
-	if refusal == nil && err == nil {
-		refusal, err = compile(p, val.facts)
+	if refusal != nil || err != nil {
+		return orRefuse(refusal, err)
 	}
-	if refusal == nil && err == nil {
-		refusal, err = compileContracts(s.records, p, val.facts)
+	if refusal, err := compile(p, val.facts); refusal != nil || err != nil {
+		return orRefuse(refusal, err)
 	}
-	if refusal != nil {
-		return refuse(refusal), err
-	}
-	if err != nil {
-		return nil, err
+	if refusal, err := compileContracts(s.records, p, val.facts); refusal != nil || err != nil {
+		return orRefuse(refusal, err)
 	}
 	if refused, err := s.records.checkProposedNames(by.proposal(p)); refused != nil || err != nil {
 		return refused, err
@@ -109,7 +114,9 @@ func (a author) proposal(p *ledger.Propose) *record.Proposal {
 // mayPropose reports whether the author is within the limits on pending proposals. Members and other organisations are
 // counted apart, and an author that has none may always add one.
 func (r *registry) mayPropose(by author) bool {
-	own, all, limit := 0, 0, ledger.MaxOwnProposals
+	own := 0
+	all := 0
+	limit := ledger.MaxOwnProposals
 	if by.organisation != nil {
 		limit = ledger.MaxAdminProposals
 	}
@@ -126,7 +133,8 @@ func (r *registry) mayPropose(by author) bool {
 
 // validateVote validates a vote.
 func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, error) {
-	s, e := val.fold.st, &op.Effects
+	s := val.fold.st
+	e := &op.Effects
 	by, m, ok := s.registry.voters(op.tx.Tx.Signers)
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
@@ -153,7 +161,8 @@ func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, erro
 	if again && counted.decision == 0 { // a repeated vote can still decide after other members have left
 		return refuse(reason.New(reason.VoteUnchanged, "")), nil
 	}
-	e.Members, e.Decision = by, counted.decision
+	e.Members = by
+	e.Decision = counted.decision
 	return nil, nil
 }
 
@@ -248,8 +257,11 @@ func applyPropose(f *applier, op *operation, p *ledger.Propose) error {
 		return orBadEntries(refusal, nil)
 	}
 	rec := by.proposal(p)
-	rec.Digest, rec.Proposed, rec.State = ledger.Sum(op.Body), op.Effects.Time, ledger.ProposalOpen
-	rec.Votes, rec.Needed = []ledger.MemberVote{}, need.threshold
+	rec.Digest = ledger.Sum(op.Body)
+	rec.Proposed = op.Effects.Time
+	rec.State = ledger.ProposalOpen
+	rec.Votes = []ledger.MemberVote{}
+	rec.Needed = need.threshold
 	f.cloneRegistry()
 	f.putProposal(op.at, rec)
 	for id, name := range proposedNames(rec) {
@@ -272,7 +284,9 @@ func applyWithdraw(f *applier, op *operation, w *ledger.Withdraw) error {
 		return fmt.Errorf("%w: the withdrawn proposal is not pending", ErrBadEntries)
 	}
 	rec := *p
-	rec.State, rec.Decided, rec.LogIndex = ledger.ProposalWithdrawn, op.Effects.Time, op.at
+	rec.State = ledger.ProposalWithdrawn
+	rec.Decided = op.Effects.Time
+	rec.LogIndex = op.at
 	f.cloneRegistry()
 	f.putProposal(w.Proposal, &rec)
 	return nil
@@ -310,7 +324,8 @@ type tally struct {
 
 // countVotes returns the tally of a proposal after the members in by have cast the vote v.
 func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at uint64) tally {
-	rec, m := *p, f.st.registry.newestSet().MemberSet
+	rec := *p
+	m := f.st.registry.newestSet().MemberSet
 	rec.Votes = slices.DeleteFunc(slices.Clone(rec.Votes), func(x ledger.MemberVote) bool {
 		return slices.Contains(by, x.Member)
 	})
@@ -324,7 +339,8 @@ func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at 
 		return tally{rec: rec}
 	}
 	rec.Needed = need.threshold
-	approved, rejected := countChoice(&rec, m, ledger.Approve), countChoice(&rec, m, ledger.Reject)
+	approved := countChoice(&rec, m, ledger.Approve)
+	rejected := countChoice(&rec, m, ledger.Reject)
 	// The member set and the threshold can change between votes. Even so, an approval never rejects a proposal and a
 	// rejection never approves one.
 	switch {
@@ -340,10 +356,13 @@ func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at 
 func (f *applier) voted(index uint64, c tally, at uint64) error {
 	rec := c.rec
 	if c.decision != 0 {
-		rec.Decided, rec.LogIndex = f.head.Time, at
+		rec.Decided = f.head.Time
+		rec.LogIndex = at
 	}
-	if ch := &f.st.channel; c.decision == ledger.Approved {
-		ch.PreviousDecision, ch.LastDecision = ch.LastDecision, at
+	if c.decision == ledger.Approved {
+		ch := &f.st.channel
+		ch.PreviousDecision = ch.LastDecision
+		ch.LastDecision = at
 	}
 	switch {
 	case c.decision == 0:

@@ -13,7 +13,9 @@ import (
 // validatePublish validates a publication. The order of the checks is part of the protocol, because the first failure
 // determines the result.
 func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome, error) {
-	s, x, e := val.fold.st, op.parsed, &op.Effects
+	s := val.fold.st
+	x := op.parsed
+	e := &op.Effects
 	tx := val.endorsed(op.tx, int(op.Position), e)
 	if tx == nil {
 		return refuse(reason.New(reason.HeldBack, "")), nil
@@ -25,7 +27,8 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 	if refused != nil {
 		return refused, nil
 	}
-	cert, owner := x.Certificate, v.line.Owner
+	cert := x.Certificate
+	owner := v.line.Owner
 	if cert == nil {
 		return refuseError(x.NoParse), nil
 	}
@@ -37,7 +40,8 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 	if refused := alreadyPublished(known, cert, owner); refused != nil {
 		return refused, nil
 	}
-	if cert, refused = v.identify(cert, p.Profile, e); refused != nil {
+	cert, refused = v.identify(cert, p.Profile, e)
+	if refused != nil {
 		return refused, nil
 	}
 	prof, refused := val.profile(p, cert, v.org)
@@ -90,8 +94,11 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 	if refused := v.signed(x, val.facts); refused != nil {
 		return refused, nil
 	}
-	e.Runs, e.Advance = []ledger.Run{{First: op.at, Count: 1, Status: first}}, start.effect()
-	e.Profile, e.Device, e.Unproven = p.Profile, &device, startsUnproven(known, e)
+	e.Runs = []ledger.Run{{First: op.at, Count: 1, Status: first}}
+	e.Advance = start.effect()
+	e.Profile = p.Profile
+	e.Device = &device
+	e.Unproven = startsUnproven(known, e)
 	if known != nil && !known.HolderID.IsZero() {
 		e.HolderID = &known.HolderID
 	}
@@ -176,7 +183,8 @@ func alreadyPublished(k *record.Key, cert *profile.Certificate, owner ledger.Org
 	if k.Owner != owner {
 		return refuse(reason.New(reason.KeyOfAnotherOwner, ""))
 	}
-	tbs, der := cert.TBSHash, ledger.Sum(cert.Raw)
+	tbs := cert.TBSHash
+	der := ledger.Sum(cert.Raw)
 	for _, c := range k.Certificates {
 		if c.DER == der {
 			return &outcome{code: reason.AlreadyPublished, logIndex: c.LogIndex}
@@ -203,8 +211,11 @@ func (val *validator) unique(
 	}
 	var d record.Device
 	taken, err := val.fold.st.records.get(record.KindDevice, device[:], &d)
-	if err != nil || !taken {
+	if err != nil {
 		return nil, err
+	}
+	if !taken {
+		return nil, nil
 	}
 	return val.otherKey(d.LogIndex)
 }
@@ -275,8 +286,11 @@ func (val *validator) checkKeyAndCertID(
 		return nil, nil
 	}
 	taken, err := val.fold.st.records.certIDTaken(x.Certificate, val.fold.st.registry.issuerBits(p, x.Certificate))
-	if err != nil || !taken {
+	if err != nil {
 		return nil, err
+	}
+	if !taken {
+		return nil, nil
 	}
 	return refuse(reason.New(reason.CertIDTaken, "")), nil
 }
@@ -310,8 +324,10 @@ func (val *validator) quota(id *ledger.Hash, owner ledger.OrgID, prepaid bool) (
 }
 
 func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
-	x, at := op.parsed, op.at
-	e, cert := &op.Effects, x.Certificate
+	x := op.parsed
+	at := op.at
+	e := &op.Effects
+	cert := x.Certificate
 	if cert == nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, x.NoParse)
 	}
@@ -423,17 +439,21 @@ func (l *layer) certIDs(cert *profile.Certificate, issuer []byte, at uint64) err
 		return nil // OCSP must not answer for one device with the status of another.
 	}
 	records, err := record.NewCertIDs(l.raw, cert.Issuer, issuer, cert.Serial, at)
+	if err != nil {
+		return err
+	}
 	for _, r := range records {
 		l.write(record.KindCertID, r.Key, r.Value)
 	}
-	return err
+	return nil
 }
 
 // certIDTaken reports whether a certificate's CertID is in use. It checks one hash algorithm, because the others would
 // give the same answer.
 func (l *layer) certIDTaken(cert *profile.Certificate, issuer []byte) (bool, error) {
 	const sha256ID = 2
-	name, key := ledger.Sum(cert.Issuer), ledger.Sum(issuer)
+	name := ledger.Sum(cert.Issuer)
+	key := ledger.Sum(issuer)
 	_, taken, err := record.FindCertID(l.raw, sha256ID, name[:], key[:], cert.Serial)
 	return taken, err
 }

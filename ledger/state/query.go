@@ -71,15 +71,22 @@ func Declaration(s *State, snapshot Store, name string, facts Facts) (*contract.
 }
 
 // code opens and loads the host's contract.
-func (h *host) code(facts Facts) (code contract.Contract, err error) {
-	record, refusal := h.open()
-	if refusal == nil {
-		code, refusal = h.load(record, facts)
+func (h *host) code(facts Facts) (contract.Contract, error) {
+	rec, refusal := h.open()
+	if h.failure != nil {
+		return nil, h.failure
 	}
-	if h.failure == nil && refusal != nil {
+	if refusal != nil {
 		return nil, refusal
 	}
-	return code, h.failure
+	code, refusal := h.load(rec, facts)
+	if h.failure != nil {
+		return nil, h.failure
+	}
+	if refusal != nil {
+		return nil, refusal
+	}
+	return code, nil
 }
 
 type queryHost struct {
@@ -96,8 +103,14 @@ func (h *queryHost) Scan(prefix, after string) iter.Seq2[string, []byte] {
 		}
 		for rec, err := range h.snapshot.Scan(record.KindValue, record.ContractKey(name, []byte(prefix)),
 			record.ContractKey(name, []byte(after))) {
+			if h.failed(err) {
+				return
+			}
 			var v record.Value
-			if h.failed(err) || h.failed(ledger.Decode(rec.Value, &v)) || !h.Charge(contract.ReadWork) {
+			if h.failed(ledger.Decode(rec.Value, &v)) {
+				return
+			}
+			if !h.Charge(contract.ReadWork) {
 				return
 			}
 			if len(v.Value) > 0 && !yield(string(rec.Key[len(name)+1:]), v.Value) {

@@ -61,7 +61,11 @@ func parseAhead(entries [][]byte) iter.Seq2[int, *parsed] {
 
 func parseEntry(raw []byte) parsed {
 	p := parsed{raw: raw}
-	if p.entry, p.err = ledger.ParseEntry(raw); p.err == nil && p.entry.Op != nil {
+	p.entry, p.err = ledger.ParseEntry(raw)
+	if p.err != nil {
+		return p
+	}
+	if p.entry.Op != nil {
 		p.body = Examine(p.entry.Op.Body)
 	}
 	return p
@@ -69,7 +73,9 @@ func parseEntry(raw []byte) parsed {
 
 // entry checks and applies the next entry, which must not be an epoch or an opening.
 func (r *reader) entry(p *parsed) error {
-	at, e, raw := r.st.Size(), p.entry, p.raw
+	at := r.st.Size()
+	e := p.entry
+	raw := p.raw
 	bad := func(err error) error { return fmt.Errorf("%w: entry %d: %w", ErrBadEntries, at, err) }
 	if p.err != nil {
 		return bad(p.err)
@@ -156,7 +162,8 @@ func (r *reader) begin(env *ledger.Envelope, codes []reason.Code) error {
 	if env.Tx.Mode == ledger.AllOrNothing && undone && slices.ContainsFunc(codes, reason.Code.OK) {
 		return fmt.Errorf("an all-or-nothing transaction is only partly applied")
 	}
-	r.tx, r.txAt = env, r.st.Size()
+	r.tx = env
+	r.txAt = r.st.Size()
 	r.envelopes = append(r.envelopes, tlog.LeafHash(env.Raw))
 	return nil
 }

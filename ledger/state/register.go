@@ -46,7 +46,8 @@ func enactOrganisation(e *enactment, o *ledger.Organisation) (*reason.Error, err
 // validateLineKey validates the registration of a line key by an organisation's admins. It needs no vote, because the
 // key cannot exceed the organisation's own privileges.
 func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome, error) {
-	s, e := val.fold.st, &op.Effects
+	s := val.fold.st
+	e := &op.Effects
 	if !s.registry.enoughAdmins(l.Owner, op.tx.Tx.Signers) {
 		return refuse(reason.New(reason.NotAuthorised, "")), nil
 	}
@@ -56,13 +57,12 @@ func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome
 	if refusal := s.registry.checkKeyLimit(l.Owner, 1); refusal != nil {
 		return refuse(refusal), nil
 	}
-	if refusal, err := s.checkUnpublished(l.Owner, l.SPKI); err != nil {
-		return nil, err
-	} else if refusal != nil {
-		return refuse(refusal), nil
+	if refusal, err := s.checkUnpublished(l.Owner, l.SPKI); refusal != nil || err != nil {
+		return orRefuse(refusal, err)
 	}
 	owner := l.Owner
-	e.Owner, e.Authority = &owner, ledger.ByOwner
+	e.Owner = &owner
+	e.Authority = ledger.ByOwner
 	return nil, nil
 }
 
@@ -85,8 +85,11 @@ func applyConsortium(f *applier, op *operation, c *ledger.Consortium) error {
 		return fmt.Errorf("%w: %w", ErrBadEntries, err)
 	}
 	ch := &f.st.channel
-	ch.Consortium, ch.Name, ch.ProtocolVersion, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion,
-		c.MemberSet, c.Main
+	ch.Consortium = c.Name
+	ch.Name = c.Channel
+	ch.ProtocolVersion = c.RuleVersion
+	ch.MemberSet = c.MemberSet
+	ch.Main = c.Main
 	ch.MainSet = c.MainSet
 	f.cloneRegistry().addMemberSet(m)
 	f.addGovernance(m)

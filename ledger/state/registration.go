@@ -2,7 +2,6 @@ package state
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strings"
 
@@ -53,7 +52,8 @@ func (r *registry) organisation(id ledger.OrgID, o *ledger.Organisation) *reason
 // admins could otherwise not even lower m again. m must not exceed the number of keys.
 func adminsCanSign(name string, keys [][]byte, m uint64) *reason.Error {
 	const fixed, perSigner = 512, 80 // bytes of an envelope with a few operations, and of each signer's id and header
-	sizes, total := make([]int, len(keys)), fixed
+	sizes := make([]int, len(keys))
+	total := fixed
 	for i, spki := range keys {
 		if key, err := profile.ParseSPKI(spki); err == nil {
 			sizes[i] = perSigner + key.Kind.Algorithm().SignatureSize
@@ -169,7 +169,10 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	case l.Rights == 0 || l.Rights > ledger.AllRights || (l.Expires != 0 && l.Expires <= l.NotBefore):
 		return reason.New(reason.RegistrationForm, "the line key has invalid rights or dates")
 	}
-	if err := cmp.Or(l.Coverage.Check(l.Namespaces), l.CheckCalls()); err != nil {
+	if err := l.Coverage.Check(l.Namespaces); err != nil {
+		return reason.New(reason.RegistrationForm, "%v", err)
+	}
+	if err := l.CheckCalls(); err != nil {
 		return reason.New(reason.RegistrationForm, "%v", err)
 	}
 	for _, id := range l.Namespaces {

@@ -26,9 +26,11 @@ type Revalidation struct {
 
 // Add adds the counts and differences of another block to j.
 func (j *Revalidation) Add(o *Revalidation) {
-	j.Transactions, j.Operations, j.Refusals = j.Transactions+o.Transactions, j.Operations+o.Operations,
-		j.Refusals+o.Refusals
-	j.Signers, j.Unlogged = j.Signers+o.Signers, j.Unlogged+o.Unlogged
+	j.Transactions += o.Transactions
+	j.Operations += o.Operations
+	j.Refusals += o.Refusals
+	j.Signers += o.Signers
+	j.Unlogged += o.Unlogged
 	for c, n := range o.Taken {
 		if j.Taken == nil {
 			j.Taken = map[reason.Code]uint64{}
@@ -83,11 +85,13 @@ func Revalidate(parent *State, entries [][]byte, facts Facts, bodies Bodies) (*S
 	}
 	again := &revalidator{facts: facts, bodies: bodies, out: Revalidation{Taken: map[reason.Code]uint64{}}}
 	next, err := fold(parent, entries, again)
-	if err == nil && parent.Size() == 0 {
-		err = again.genesis(parent, entries)
-	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if parent.Size() == 0 {
+		if err := again.genesis(parent, entries); err != nil {
+			return nil, nil, err
+		}
 	}
 	return next, &again.out, nil
 }
@@ -159,7 +163,10 @@ func (a *revalidator) differs(d Difference) { a.out.Differs = append(a.out.Diffe
 
 // transaction reassembles a transaction from its entry and the following entries, and validates it as a whole.
 func (a *revalidator) transaction(r *reader, l *ledger.TxEntry, rest [][]byte) error {
-	a.tx, a.codes, a.at, a.next = nil, nil, r.st.Size(), 0
+	a.tx = nil
+	a.codes = nil
+	a.at = r.st.Size()
+	a.next = 0
 	env, err := ledger.ParseEnvelope(l.Envelope, ledger.ForLedger)
 	if err != nil || len(l.Codes) != len(env.Tx.Bodies) {
 		return nil // the reader reports the error
@@ -173,24 +180,32 @@ func (a *revalidator) transaction(r *reader, l *ledger.TxEntry, rest [][]byte) e
 	}
 	for _, raw := range rest {
 		e, err := ledger.ParseEntry(raw)
-		if err == nil && e.Write != nil {
+		if err != nil {
+			break
+		}
+		if e.Write != nil {
 			continue
 		}
-		if err != nil || e.Op == nil {
+		if e.Op == nil {
 			break
 		}
 		if p := e.Op.Position; p < uint64(len(tx.Bodies)) && ledger.Sum(e.Op.Body) == env.Tx.Bodies[p] {
 			tx.Bodies[p] = e.Op.Body
 		}
 	}
-	a.tx, a.codes, a.covered = tx, l.Codes, tx.Covered()
+	a.tx = tx
+	a.codes = l.Codes
+	a.covered = tx.Covered()
 	a.out.Transactions++
 	refusal, open, err := r.st.checkTransaction(tx, r.head.Time, a.facts)
-	if refusal == nil && err == nil && !crashed(l.Codes) {
-		refusal, err = r.st.checkAllowance(tx, r.head.Time, true, func() ([]reason.Code, error) { return l.Codes, nil })
-	}
 	if err != nil {
 		return err
+	}
+	if refusal == nil && !crashed(l.Codes) {
+		refusal, err = r.st.checkAllowance(tx, r.head.Time, true, func() ([]reason.Code, error) { return l.Codes, nil })
+		if err != nil {
+			return err
+		}
 	}
 	a.out.Signers += uint64(len(open))
 	if refusal != nil {
@@ -257,7 +272,8 @@ func (a *revalidator) newValidator(r *reader, operations int) *validator {
 
 // accepted revalidates an operation that the log accepted, and compares the resulting entries with the start of rest.
 func (a *revalidator) accepted(r *reader, l *ledger.OpEntry, rest [][]byte) error {
-	position, at := l.Position, r.st.Size()
+	position := l.Position
+	at := r.st.Size()
 	if a.tx.Bodies[position] == nil {
 		return nil // the body is not the signed one, which the reader reports
 	}
@@ -275,7 +291,9 @@ func (a *revalidator) accepted(r *reader, l *ledger.OpEntry, rest [][]byte) erro
 	}
 	switch {
 	case refused != nil:
-		d.Code, d.Ruled, d.Detail = reason.AgainstRules, refused.code, ""
+		d.Code = reason.AgainstRules
+		d.Ruled = refused.code
+		d.Detail = ""
 	case !bytes.Equal(entry, rest[0]),
 		!slices.EqualFunc(val.writes, rest[1:min(len(rest), 1+len(val.writes))], bytes.Equal):
 		d.Code = reason.OtherEffects
@@ -384,6 +402,7 @@ func (a *revalidator) genesis(empty *State, entries [][]byte) error {
 	if !slices.EqualFunc(x.Entries, entries, bytes.Equal) {
 		return fmt.Errorf("%w: executing the genesis block produces different entries", ErrBadEntries)
 	}
-	a.out.Transactions, a.out.Operations = 1, uint64(len(tx.Bodies))
+	a.out.Transactions = 1
+	a.out.Operations = uint64(len(tx.Bodies))
 	return nil
 }

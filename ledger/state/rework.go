@@ -16,7 +16,8 @@ import (
 // validateRework validates the approval of a rework batch.
 func validateRework(val *validator, op *operation, a *ledger.Rework) (*outcome, error) {
 	e := &op.Effects
-	s, id := val.fold.st, a.Batch()
+	s := val.fold.st
+	id := a.Batch()
 	line := s.registry.keys[a.LineKey]
 	switch {
 	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
@@ -26,10 +27,16 @@ func validateRework(val *validator, op *operation, a *ledger.Rework) (*outcome, 
 	case !s.registry.active(line.Owner):
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
-	if revocations, err := s.bulkRevocations(id[:]); err != nil || len(revocations) > 0 {
-		return refuse(reason.New(reason.AlreadyBulkRevoked, "")), err
+	revocations, err := s.bulkRevocations(id[:])
+	if err != nil {
+		return nil, err
 	}
-	e.Owner, e.Batch, e.Authority = &line.Owner, &id, ledger.ByOwner
+	if len(revocations) > 0 {
+		return refuse(reason.New(reason.AlreadyBulkRevoked, "")), nil
+	}
+	e.Owner = &line.Owner
+	e.Batch = &id
+	e.Authority = ledger.ByOwner
 	return nil, nil
 }
 
@@ -52,7 +59,9 @@ func applyRework(f *applier, op *operation, a *ledger.Rework) error {
 // reworked checks that an approval covers a rekey of the device k. It returns the transaction as if the batch's line
 // key had signed it instead of the uploader.
 func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key) (*ledger.Parsed, *outcome, error) {
-	s, pub, signers := val.fold.st, ledger.PublicationOf(a), tx.Tx.Signers
+	s := val.fold.st
+	pub := ledger.PublicationOf(a)
+	signers := tx.Tx.Signers
 	b, err := s.records.batch(a.Rework.Batch[:])
 	switch {
 	case err != nil:

@@ -84,8 +84,10 @@ func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.
 
 // validateAppoint validates an appointment or a withdrawal.
 func validateAppoint(val *validator, op *operation, a *ledger.Appoint) (*outcome, error) {
-	tx, e := op.tx, &op.Effects
-	s, now := val.fold.st, val.header.Time
+	tx := op.tx
+	e := &op.Effects
+	s := val.fold.st
+	now := val.header.Time
 	e.Authority = ledger.ByOwner
 	var service ledger.Hash
 	if !s.registry.enoughAdmins(a.Organisation, tx.Tx.Signers) {
@@ -97,10 +99,8 @@ func validateAppoint(val *validator, op *operation, a *ledger.Appoint) (*outcome
 		}
 		e.Authority = ledger.ByLineKey
 	}
-	if _, refusal, err := appointed(s, a, e.Authority, now); refusal != nil {
-		return refuse(refusal), nil
-	} else if err != nil {
-		return nil, err
+	if _, refusal, err := appointed(s, a, e.Authority, now); refusal != nil || err != nil {
+		return orRefuse(refusal, err)
 	}
 	if e.Authority == ledger.ByLineKey {
 		if refused, err := checkAppointingKey(s.records, service, a); refused != nil || err != nil {
@@ -117,12 +117,19 @@ func validateAppoint(val *validator, op *operation, a *ledger.Appoint) (*outcome
 // A right that it has lost is enough for a withdrawal, so that it can still suspend the keys that it appointed.
 func checkAppointingKey(l *layer, key ledger.Hash, a *ledger.Appoint) (*outcome, error) {
 	right, err := l.callRight(key, a.Contract)
-	if err != nil || right.Granted {
+	if err != nil {
 		return nil, err
 	}
+	if right.Granted {
+		return nil, nil
+	}
 	if a.Withdraw {
-		if lost, err := l.raw(record.KindCallRight, record.CallRightKey(key, a.Contract)); lost != nil || err != nil {
+		lost, err := l.raw(record.KindCallRight, record.CallRightKey(key, a.Contract))
+		if err != nil {
 			return nil, err
+		}
+		if lost != nil {
+			return nil, nil
 		}
 	}
 	return refuse(reason.New(reason.CallNotAllowed, "")), nil
@@ -131,10 +138,13 @@ func checkAppointingKey(l *layer, key ledger.Hash, a *ledger.Appoint) (*outcome,
 // checkAppointmentWork checks that an organisation has enough work left today to give a role or a call right.
 func checkAppointmentWork(l *layer, org ledger.OrgID, now ledger.Millis) (*outcome, error) {
 	u, err := l.usage(org[:], now.Day())
-	if err == nil && u.Work+ledger.AppointmentWork > ledger.DailyWork {
+	if err != nil {
+		return nil, err
+	}
+	if u.Work+ledger.AppointmentWork > ledger.DailyWork {
 		return refuse(reason.New(reason.AppointmentQuota, "")), nil
 	}
-	return nil, err
+	return nil, nil
 }
 
 // applyAppoint applies an appointment or a withdrawal.

@@ -59,7 +59,8 @@ func (b ruleBook) newest(s ledger.RuleScope) (ruleFrom, bool) {
 // activation delay ago. Such a change needs no delay. Otherwise a rule that is too strict would take effect at once,
 // but could be reverted only after the delay.
 func (b ruleBook) restores(a *ledger.RuleChange, c *record.Channel) bool {
-	now, before := b[a.Scope()], ledger.Hash{}
+	now := b[a.Scope()]
+	before := ledger.Hash{}
 	if a.Text != "" {
 		before = ledger.TextHash(a.Text)
 	}
@@ -142,7 +143,8 @@ func enactRule(e *enactment, a *ledger.RuleChange) (*reason.Error, error) {
 
 // setRule applies a checked change of an admission rule. The caller must have called cloneRegistry.
 func (f *applier) setRule(a *ledger.RuleChange, by provenance) {
-	book, from := f.st.registry.book, f.head.Height+1
+	book := f.st.registry.book
+	from := f.head.Height + 1
 	rec := record.Rule{Text: a.Text, LogIndex: by.logIndex, Decision: by.decision, Since: f.head.Time}
 	if old, ok := book.at(a.Scope(), f.head.Height); ok {
 		rec.Before = &old.digest
@@ -283,11 +285,14 @@ func (v *Endorsement) recordEvidence(e *ledger.Effects, rekey bool, namespaces [
 	recordEvidence(e, v.Line.Owner, v.Key, namespaces)
 	switch {
 	case v.CA && v.NoPossession:
-		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionNone
+		e.Evidence = ledger.EvidenceChain
+		e.Possession = ledger.PossessionNone
 	case v.CA:
-		e.Evidence, e.Possession = ledger.EvidenceChain, ledger.PossessionRequest
+		e.Evidence = ledger.EvidenceChain
+		e.Possession = ledger.PossessionRequest
 	case v.Key == ledger.Hash{}:
-		e.Evidence, e.Endorser = ledger.EvidenceOwner, nil
+		e.Evidence = ledger.EvidenceOwner
+		e.Endorser = nil
 	}
 	if rekey {
 		e.Possession = ledger.PossessionProof
@@ -330,6 +335,10 @@ func Candidate(
 // recordEvidence sets the effects of a self-signed publication that a line key endorses.
 func recordEvidence(e *ledger.Effects, owner ledger.OrgID, endorser ledger.Hash, namespaces []ledger.OrgID) {
 	protection := uint64(0)
-	e.Owner, e.Evidence, e.Protection, e.Possession = &owner, ledger.EvidenceLine, &protection, ledger.PossessionSelf
-	e.Endorser, e.Namespaces = &endorser, namespaces
+	e.Owner = &owner
+	e.Evidence = ledger.EvidenceLine
+	e.Protection = &protection
+	e.Possession = ledger.PossessionSelf
+	e.Endorser = &endorser
+	e.Namespaces = namespaces
 }

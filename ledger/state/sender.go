@@ -63,7 +63,10 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 		return Account{Org: m.Org, Keys: BlockKeys}, nil
 	}
 	org, err := s.ResponsibleFor(id)
-	return Account{Org: org, Keys: DeviceKeys, Vendor: org}, err
+	if err != nil {
+		return Account{}, err
+	}
+	return Account{Org: org, Keys: DeviceKeys, Vendor: org}, nil
 }
 
 // OrganisationName returns the name of an account's organisation, for messages. It returns "(none)" for the account of

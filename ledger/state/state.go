@@ -10,7 +10,8 @@
 // releases.
 //
 // Many functions return both a *reason.Error and an error. The first is a refusal, on which all members agree. The
-// second is a local failure, after which execution must stop.
+// second is a local failure, after which execution must stop. If both are nil, the check has passed. The same holds for
+// an *outcome and an error.
 //
 // A transaction that calls a contract declares a work limit in its envelope. The queue, the block and the daily quota
 // can thus count it without running anything. The call runs on a host that buffers its writes. An accepted call leaves
@@ -130,18 +131,27 @@ func (s *State) Key(id ledger.Hash) (*record.Key, error) {
 		return nil, nil // fast path that avoids the allocations below
 	}
 	k, err := record.ReadKey(s.records.raw, id)
-	if err == nil && k != nil {
-		err = k.ApplyBulkRevocations(s.bulkRevocations)
+	if err != nil {
+		return nil, err
 	}
-	return k, err
+	if k == nil {
+		return nil, nil
+	}
+	if err := k.ApplyBulkRevocations(s.bulkRevocations); err != nil {
+		return nil, err
+	}
+	return k, nil
 }
 
 // Applied returns the record of a transaction, or nil if the transaction is not in the log.
 func (s *State) Applied(id ledger.Hash) (*record.Tx, error) {
 	var r record.Tx
 	ok, err := s.records.get(record.KindTx, id[:], &r)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, err
+	}
+	if !ok {
+		return nil, nil
 	}
 	return &r, nil
 }
@@ -160,19 +170,24 @@ func (s *State) ResponsibleFor(id ledger.Hash) (ledger.OrgID, error) {
 	if registered != nil && !registered.Unproven {
 		return registered.Owner, nil
 	}
-	if k, err := s.Key(id); err != nil {
+	k, err := s.Key(id)
+	if err != nil {
 		return ledger.OrgID{}, err
-	} else if k != nil {
+	}
+	if k != nil {
 		return k.Owner, nil
 	}
-	switch u, err := s.records.unprovenKey(id); {
-	case err == nil && registered != nil && len(u.Users) == 0:
-		return registered.Owner, nil
-	case err == nil && registered == nil && len(u.Users) == 1:
-		return u.Users[0].Owner, nil
-	default:
+	u, err := s.records.unprovenKey(id)
+	if err != nil {
 		return ledger.OrgID{}, err
 	}
+	switch {
+	case registered != nil && len(u.Users) == 0:
+		return registered.Owner, nil
+	case registered == nil && len(u.Users) == 1:
+		return u.Users[0].Owner, nil
+	}
+	return ledger.OrgID{}, nil
 }
 
 // Entitled reports whether a key is registered and can be used in the next block. It is false for a line key that is

@@ -12,17 +12,18 @@ import (
 // suspendWindow is how long after a publication its line key may suspend it.
 const suspendWindow ledger.Millis = 7 * 24 * 60 * 60 * 1000
 
-// validateStatusChange validates a revocation, suspension or resumption.
+// validateStatusChange validates a revocation, suspension or resumption. It finds out whether the change is aimed at
+// operator certificates or at an identity, which have different rules. The order of the checks is part of the protocol.
 func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange) (*outcome, error) {
-	s, tx, e := val.fold.st, op.tx, &op.Effects
-	if !available(c.Scope) {
-		return refuse(reason.New(reason.ScopeUnavailable, "%d", c.Scope)), nil
+	s := val.fold.st
+	signers := op.tx.Tx.Signers
+	if refused := checkScopeAndReason(c); refused != nil {
+		return refused, nil
 	}
-	if (c.Action == ledger.Suspend) != (c.Reason == ledger.CertificateHold) ||
-		(c.Action == ledger.Resume) != (c.Reason == ledger.RemoveFromCRL) ||
-		s.channel.ProtocolVersion >= versionRehearsal && c.Reason == ledger.Unspecified {
-		return refuse(reason.New(reason.BadReason, "%d", c.Reason)), nil
+	if refused := checkRehearsalRule(s, c); refused != nil {
+		return refused, nil
 	}
+
 	k, err := s.Key(c.Target)
 	if err != nil {
 		return nil, err
@@ -31,62 +32,117 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 	if err != nil {
 		return nil, err
 	}
-	// An identity key that reports its own compromise is blocklisted as an identity, whichever certificate it names.
-	compromised := k != nil && cert != nil && cert.Key == c.Target && blocklists(c) &&
-		slices.Contains(tx.Tx.Signers, c.Target)
-	if operator && !compromised {
-		return val.operatorChange(tx.Tx.Signers, c, cert, e)
+	if blocklistsOwnIdentity(signers, c, k, cert) {
+		return val.identityChange(signers, c, k, &op.Effects)
 	}
+	if operator {
+		return val.operatorChange(signers, c, cert, &op.Effects)
+	}
+	if refused := checkTargetExists(k, c); refused != nil {
+		return refused, nil
+	}
+	return val.identityChange(signers, c, k, &op.Effects)
+}
+
+// checkScopeAndReason checks the parts of a status change that do not depend on the state. A suspension must have the
+// reason certificateHold, a resumption must have removeFromCRL, and a revocation must have neither.
+func checkScopeAndReason(c *ledger.StatusChange) *outcome {
+	if !available(c.Scope) {
+		return refuse(reason.New(reason.ScopeUnavailable, "%d", c.Scope))
+	}
+	if (c.Action == ledger.Suspend) != (c.Reason == ledger.CertificateHold) ||
+		(c.Action == ledger.Resume) != (c.Reason == ledger.RemoveFromCRL) {
+		return refuse(reason.New(reason.BadReason, "%d", c.Reason))
+	}
+	return nil
+}
+
+// blocklistsOwnIdentity reports whether an identity key reports its own compromise, but names one of its operator
+// certificates. The key is then blocklisted as an identity too. Both k and cert may be nil.
+func blocklistsOwnIdentity(
+	signers []ledger.Hash, c *ledger.StatusChange, k *record.Key, cert *record.OperatorCertificate,
+) bool {
+	if k == nil || cert == nil {
+		return false
+	}
+	return cert.Key == c.Target && blocklists(c) && slices.Contains(signers, c.Target)
+}
+
+// checkTargetExists checks that the key has a record k, with the certificate or the activation that the change names.
+func checkTargetExists(k *record.Key, c *ledger.StatusChange) *outcome {
 	if k == nil {
-		return refuse(reason.New(reason.UnknownTarget, "")), nil
+		return refuse(reason.New(reason.UnknownTarget, ""))
 	}
-	if c.LogIndex != nil && !compromised &&
-		!slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
-		return refuse(reason.New(reason.TargetMismatch, "")), nil
+	if c.LogIndex != nil && !hasCertificateAt(k, *c.LogIndex) {
+		return refuse(reason.New(reason.TargetMismatch, ""))
 	}
 	if c.Scope == ledger.ScopeCustody && k.Activation == nil {
-		return refuse(reason.New(reason.NotActivated, "")), nil
+		return refuse(reason.New(reason.NotActivated, ""))
 	}
-	by, refused := authorise(s.registry, tx.Tx.Signers, k, c, val.header.Time)
-	if refused != nil && serviceRevokes(s.registry, tx.Tx.Signers, k, c, val.header.Time) {
-		by, refused = ledger.ByLineKey, nil
-	}
+	return nil
+}
+
+// identityChange validates a status change of the certificates or the activation in the record k, and fills in e.
+func (val *validator) identityChange(
+	signers []ledger.Hash, c *ledger.StatusChange, k *record.Key, e *ledger.Effects,
+) (*outcome, error) {
+	r := val.fold.st.registry
+	by, refused := authorise(r, signers, k, c, val.header.Time)
 	if refused != nil {
 		return refused, nil
 	}
-	targets := affected(k, c, by, tx.Tx.Signers)
+	if refused := checkMayResume(r, by, k, c); refused != nil {
+		return refused, nil
+	}
+	targets := affected(k, c, by, signers)
+	if refused := checkPrevious(targets, c); refused != nil {
+		return refused, nil
+	}
 	byEndorser := by == ledger.ByLineKey && c.Scope == ledger.ScopeCertificate && k.Foreign == ""
-	// An organisation that is not active may not resume, because its admin keys may have been stolen.
-	if org, ok := resumedBy(by, k, c); ok && !s.registry.active(org) {
-		return refuse(reason.New(reason.OrganisationState, "")), nil
-	}
-	// With Previous, the change is a compare-and-swap on the cause of the current status.
-	if c.Previous != nil && !slices.ContainsFunc(targets, func(t target) bool { return t.Cause == *c.Previous }) {
-		return refuse(reason.New(reason.StateChanged, "")), nil
-	}
 	if byEndorser {
 		if refused, err := val.lineMaySuspend(certificateAt(k, *c.LogIndex)); refused != nil || err != nil {
 			return refused, err
 		}
 	}
+
 	runs, refused := transition(k, targets, c, by)
 	// A key's own report must still reach its other records, even if it changes nothing in this one.
-	if refused != nil && reportsCompromise(c, k.KeyID, tx.Tx.Signers) {
+	if refused != nil && reportsCompromise(c, k.KeyID, signers) {
 		return val.compromiseElsewhere(k.KeyID, e)
 	}
 	if refused != nil {
 		return refused, nil
 	}
-	owner := k.Owner
-	e.Owner, e.Runs, e.Authority = &owner, runs, by
+
+	e.Owner = new(k.Owner)
+	e.Runs = runs
+	e.Authority = by
 	if k.Independent() { // The holder's service finds the vendor's decisions by these.
-		e.Device, e.HolderID = &k.Device, &k.HolderID
+		e.Device = &k.Device
+		e.HolderID = &k.HolderID
 	}
 	if byEndorser {
-		endorser := certificateAt(k, *c.LogIndex).Endorser
-		e.Endorser = &endorser
+		e.Endorser = new(certificateAt(k, *c.LogIndex).Endorser)
 	}
 	return nil, nil
+}
+
+// checkMayResume refuses a resumption by an organisation that is not active, because its admin keys may have been
+// stolen.
+func checkMayResume(r *registry, by ledger.Authority, k *record.Key, c *ledger.StatusChange) *outcome {
+	if org, ok := resumedBy(by, k, c); ok && !r.active(org) {
+		return refuse(reason.New(reason.OrganisationState, ""))
+	}
+	return nil
+}
+
+// checkPrevious makes a change that has Previous a compare-and-swap. That log entry must still be the cause of the
+// status of one of the targets.
+func checkPrevious(targets []target, c *ledger.StatusChange) *outcome {
+	if c.Previous != nil && !slices.ContainsFunc(targets, func(t target) bool { return t.Cause == *c.Previous }) {
+		return refuse(reason.New(reason.StateChanged, ""))
+	}
+	return nil
 }
 
 // resumedBy returns the organisation whose admins make a resumption. It reports false for any other change.
@@ -128,6 +184,11 @@ func blocklists(c *ledger.StatusChange) bool {
 		(c.Scope == ledger.ScopeKey || c.Scope != ledger.ScopeCustody && c.Reason == ledger.KeyCompromise)
 }
 
+// hasCertificateAt reports whether one of the key's certificates was published at a log index.
+func hasCertificateAt(k *record.Key, index uint64) bool {
+	return slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == index })
+}
+
 // certificateAt returns the key's certificate at a log index. The certificate must exist.
 func certificateAt(k *record.Key, index uint64) *record.CertificateInfo {
 	return &k.Certificates[slices.IndexFunc(k.Certificates, func(t record.CertificateInfo) bool {
@@ -147,6 +208,9 @@ func authorise(
 		if allows(by, c) {
 			return by, nil
 		}
+	}
+	if serviceRevokes(r, signers, k, c, now) {
+		return ledger.ByLineKey, nil
 	}
 	if c.Action == ledger.Revoke && len(held) > 0 {
 		other := *c
@@ -298,7 +362,8 @@ func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Eff
 			if t.Status == ledger.Revoked {
 				// The reason becomes keyCompromise, but the time and authority stay. Otherwise a thief of the key could
 				// move the revocation to a later date.
-				t.Cause, t.Reason = at, c.Reason
+				t.Cause = at
+				t.Reason = c.Reason
 				continue
 			}
 			by := e.Authority
@@ -316,7 +381,8 @@ func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Eff
 				Authority: by,
 			}
 			if r.Status == ledger.Good {
-				t.Reason, t.Authority = 0, 0
+				t.Reason = 0
+				t.Authority = 0
 			}
 		}
 	}

@@ -27,7 +27,8 @@ func (l *layer) unprovenKey(key ledger.Hash) (record.UnprovenKey, error) {
 func userOf(u *record.UnprovenKey, owner ledger.OrgID) *record.KeyUser {
 	i := slices.IndexFunc(u.Users, func(user record.KeyUser) bool { return user.Owner == owner })
 	if i < 0 {
-		i, u.Users = len(u.Users), append(u.Users, record.KeyUser{Owner: owner})
+		i = len(u.Users)
+		u.Users = append(u.Users, record.KeyUser{Owner: owner})
 	}
 	return &u.Users[i]
 }
@@ -38,8 +39,12 @@ func (s *State) keyRecordFor(owner ledger.OrgID, key ledger.Hash) (*record.Key, 
 	if !s.records.filter.MayHave(key[:]) {
 		return nil, nil // both KindKey and KindUnprovenKey add the key id to the filter
 	}
-	if own, err := s.Key(ledger.UnprovenID(owner, key)); own != nil || err != nil {
-		return own, err
+	own, err := s.Key(ledger.UnprovenID(owner, key))
+	if err != nil {
+		return nil, err
+	}
+	if own != nil {
+		return own, nil
 	}
 	return s.Key(key)
 }
@@ -87,8 +92,11 @@ func (h *host) signsAs(key ledger.Hash, submitter string) ledger.Hash {
 // keyIDOf returns the id of the key that an operation's target stands for.
 func (s *State) keyIDOf(target ledger.Hash) (ledger.Hash, error) {
 	k, err := s.Key(target)
-	if err != nil || k == nil {
+	if err != nil {
 		return target, err
+	}
+	if k == nil {
+		return target, nil
 	}
 	return k.KeyID, nil
 }
@@ -114,7 +122,8 @@ func (val *validator) compromiseElsewhere(key ledger.Hash, e *ledger.Effects) (*
 	if !unfinished(u) {
 		return refuse(reason.New(reason.AlreadyRevoked, "")), nil
 	}
-	e.Profile, e.Authority = ledger.OperatorProfile, ledger.BySelf
+	e.Profile = ledger.OperatorProfile
+	e.Authority = ledger.BySelf
 	return nil, nil
 }
 
@@ -125,8 +134,11 @@ func (val *validator) compromiseElsewhere(key ledger.Hash, e *ledger.Effects) (*
 // key records, which are far smaller than the limit, and the organisations' operator certificates are visited in turns.
 func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint64) ([]ledger.Run, error) {
 	u, err := f.st.records.unprovenKey(key)
-	if err != nil || len(u.Users) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(u.Users) == 0 {
+		return nil, nil
 	}
 	e.Authority = ledger.BySelf
 	runs, _, err := f.blocklistRecord(key, e, at)
@@ -144,7 +156,8 @@ func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint
 			if err != nil {
 				return nil, err
 			}
-			runs, left = append(runs, more...), left-size
+			runs = append(runs, more...)
+			left -= size
 		}
 	}
 	more, err := f.revokeInTurns(u.Users, left, statusBy(ledger.Revoked, compromiseOf(key), &e, at))
@@ -171,19 +184,26 @@ func (f *applier) blocklistRecord(
 	id ledger.Hash, e ledger.Effects, at uint64,
 ) (runs []ledger.Run, size int, err error) {
 	k, err := f.st.Key(id)
-	if err != nil || k == nil {
+	if err != nil {
 		return nil, 0, err
+	}
+	if k == nil {
+		return nil, 0, nil
 	}
 	c := compromiseOf(id)
 	affected := targets(k, c)
 	size = len(affected) + len(k.Issued)
 	var refused *outcome
-	if e.Runs, refused = transition(k, affected, c, e.Authority); refused != nil {
+	e.Runs, refused = transition(k, affected, c, e.Authority)
+	if refused != nil {
 		return nil, size, nil // it is already blocklisted as compromised
 	}
 	f.st.records.applyChange(k, c, &e, at)
 	followers, err := f.followDevice(c, &e, at)
-	return append(e.Runs, followers...), size, err
+	if err != nil {
+		return nil, 0, err
+	}
+	return append(e.Runs, followers...), size, nil
 }
 
 // revokeInTurns revokes operator certificates, newest first, taking one from each user in turn. It visits at most limit
@@ -204,7 +224,9 @@ func (f *applier) revokeInTurns(
 			if cert.Status != ledger.Revoked {
 				runs = append(runs, f.st.records.setOperator(cert, revoked))
 			}
-			users[i].Newest, limit, more = cert.Previous, limit-1, true
+			users[i].Newest = cert.Previous
+			limit--
+			more = true
 		}
 	}
 	return runs, nil

@@ -1,11 +1,22 @@
 package state
 
-import "github.com/quorate-pki/quorate/ledger"
+import (
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
 
-// versionRehearsal is the protocol version from which validateStatusChange refuses the reason "unspecified". Only a
-// build with the tag nextversion reaches it. The rule exists so that a test can rehearse a real upgrade, and it is the
-// example in CONTRIBUTING.md. Keep the number one above the newest real version.
+// versionRehearsal is the protocol version from which checkRehearsalRule applies. Only a build with the tag nextversion
+// reaches it. Keep the number one above the newest real version.
 const versionRehearsal = 2
+
+// checkRehearsalRule refuses a status change with the reason "unspecified". No real channel has this rule. It exists so
+// that a test can rehearse an upgrade, and it is the example in CONTRIBUTING.md.
+func checkRehearsalRule(s *State, c *ledger.StatusChange) *outcome {
+	if s.channel.ProtocolVersion >= versionRehearsal && c.Reason == ledger.Unspecified {
+		return refuse(reason.New(reason.BadReason, "%d", c.Reason))
+	}
+	return nil
+}
 
 // Upgrade describes the newest protocol version that a channel uses or that a pending proposal would introduce.
 type Upgrade struct {
@@ -42,7 +53,8 @@ func (s *State) Upgrade() Upgrade {
 			}
 			u = Upgrade{Version: rules.Version, Stage: StageOpen, LogIndex: index, At: p.Expires}
 			if p.State == ledger.ProposalWaiting {
-				u.Stage, u.At = StageDecided, p.Due()
+				u.Stage = StageDecided
+				u.At = p.Due()
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -20,7 +19,10 @@ func (l *layer) usage(key []byte, day uint32) (record.Usage, error) {
 		}
 	}
 	if u.Day != day {
-		u.Day, u.Published, u.Suspended, u.Work = day, 0, 0, 0
+		u.Day = day
+		u.Published = 0
+		u.Suspended = 0
+		u.Work = 0
 	}
 	return u, nil
 }
@@ -40,11 +42,13 @@ func (l *layer) storedUsage(key []byte) (record.Usage, error) {
 		return u, nil
 	}
 	var u record.Usage
-	_, err := l.get(record.KindUsage, key, &u)
-	if err == nil && l.before != nil {
+	if _, err := l.get(record.KindUsage, key, &u); err != nil {
+		return record.Usage{}, err
+	}
+	if l.before != nil {
 		l.before[string(key)] = u
 	}
-	return u, err
+	return u, nil
 }
 
 // pendingUsage returns a usage record if the current block, or a fork within it, has changed it.
@@ -73,29 +77,40 @@ func (l *layer) writeCounts() {
 	for key, u := range l.counts {
 		l.put(record.KindUsage, []byte(key), *u)
 	}
-	l.counts, l.before = nil, nil
+	l.counts = nil
+	l.before = nil
 }
 
 // count counts one publication against the quotas of a key or an organisation.
 func (l *layer) count(key []byte, now ledger.Millis) error {
 	u, err := l.usage(key, now.Day())
-	u.Published, u.Total = u.Published+1, u.Total+1
+	if err != nil {
+		return err
+	}
+	u.Published++
+	u.Total++
 	l.setUsage(key, u)
-	return err
+	return nil
 }
 
 // endorse adds the publication at a log index to the runs of a key or an organisation, so that a bulk revocation of
 // that endorser finds it.
 func (l *layer) endorse(endorser []byte, now ledger.Millis, at uint64) error {
 	u, err := l.usage(endorser, now.Day())
+	if err != nil {
+		return err
+	}
 	l.recordEndorsement(endorser, &u, at)
 	l.setUsage(endorser, u)
-	return err
+	return nil
 }
 
 // countEndorsed counts the publication at a log index against the quotas of a key, and adds it to that key's runs.
 func (l *layer) countEndorsed(key *ledger.Hash, now ledger.Millis, at uint64) error {
-	return errors.Join(l.count(key[:], now), l.endorse(key[:], now, at))
+	if err := l.count(key[:], now); err != nil {
+		return err
+	}
+	return l.endorse(key[:], now, at)
 }
 
 // recordEndorsement adds the entry at a log index to the runs of its endorser, whose usage record is u.
@@ -108,14 +123,18 @@ func (l *layer) recordEndorsement(endorser []byte, u *record.Usage, at uint64) {
 		l.put(record.KindRun, record.RunKey(endorser, u.Runs), record.EndorsedRun{First: u.First, Count: u.Count})
 		u.Runs++
 	}
-	u.First, u.Count = at, 1
+	u.First = at
+	u.Count = 1
 }
 
 // runs returns an endorser's runs from the log index from on, newest first.
 func (l *layer) runs(endorser []byte, from uint64) ([]record.EndorsedRun, error) {
 	u, err := l.currentUsage(endorser)
-	if err != nil || u.Count == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if u.Count == 0 {
+		return nil, nil
 	}
 	var out []record.EndorsedRun
 	for n := u.Runs; ; n-- {
@@ -127,7 +146,8 @@ func (l *layer) runs(endorser []byte, from uint64) ([]record.EndorsedRun, error)
 			return out, nil
 		}
 		if r.First < from {
-			r.First, r.Count = from, r.First+r.Count-from
+			r.Count -= from - r.First
+			r.First = from
 		}
 		out = append(out, r)
 		if n == 0 || r.First == from {
@@ -143,10 +163,13 @@ func (l *layer) run(endorser []byte, u *record.Usage, n uint64) (record.Endorsed
 		return r, nil
 	}
 	found, err := l.get(record.KindRun, record.RunKey(endorser, n), &r)
-	if err == nil && !found {
-		err = fmt.Errorf("the record of run %d of %x is missing", n, endorser)
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	if !found {
+		return r, fmt.Errorf("the record of run %d of %x is missing", n, endorser)
+	}
+	return r, nil
 }
 
 // firstEndorsedFrom returns the endorser's first entry at or after from, by binary search.
@@ -154,7 +177,8 @@ func (l *layer) firstEndorsedFrom(endorser []byte, u *record.Usage, from uint64)
 	if u.First+u.Count <= from {
 		return 0, false, nil
 	}
-	low, high := uint64(0), u.Runs
+	low := uint64(0)
+	high := u.Runs
 	for low < high {
 		middle := low + (high-low)/2
 		r, err := l.run(endorser, u, middle)
