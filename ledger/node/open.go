@@ -183,6 +183,10 @@ func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 	// A recovering member has already asked, and a diverged one never signs.
 	known := m.driver.newRecall()
 	enough := m.driver.rejoins || m.driver.diverged.Load()
+	// A member that starts a moment earlier calls this member's orderer before it runs. With the listener open, that
+	// connection waits. A refusal would cost the caller its election, and both members would log a warning.
+	log := m.driver.machine.Log()
+	orderer := m.cfg.Network.Streams(peer.RaftOf(log))
 	m.loop.start(m.cfg.Tick, loopHooks{tick: m.onTick, after: m.driver.updateTip})
 	m.tasks.start(func() { m.driver.flushCheckpoints(m.tasks.ctx) })
 	m.startPeers() // Members that start together must be able to answer each other.
@@ -195,6 +199,9 @@ func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 		if err := m.startSigning(ctx, begun); err != nil {
 			return err
 		}
+	}
+	if !m.ordering.runs(log) {
+		_ = orderer.Close() // That orderer starts much later or never, so its callers must not wait.
 	}
 	following := m.following.ctx
 	m.following.start(func() {

@@ -194,6 +194,7 @@ func FuzzMessages(f *testing.F) {
 		tr := newTransport(t.Context(), cfg, func(uint64, uint64) bool { return false }, v,
 			func(string, *raft.InstallSnapshotRequest, []byte) error { return nil }, hclog.NewNullLogger())
 		defer tr.Close()
+		go tr.accept(l)
 		go io.Copy(io.Discard, ours)
 		go func() {
 			_, _ = ours.Write(raw)

@@ -252,6 +252,9 @@ func (r *Raft) start() error {
 		return err
 	}
 	r.life.attach(engine)
+	if r.cfg.Listen != nil {
+		go r.transport.accept(r.cfg.Listen) // Peers may be waiting, and checking their messages needs the engine.
+	}
 
 	if r.members.soleVoter() {
 		r.life.tasks.Go(func() { r.proposer.campaign(r.life.ctx) })

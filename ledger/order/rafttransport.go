@@ -84,7 +84,6 @@ func newTransport(
 		refused:  logThrottle{now: time.Now},
 	}
 	if cfg.Listen != nil {
-		go t.accept(cfg.Listen)
 		go func() {
 			<-t.quit
 			_ = cfg.Listen.Close()

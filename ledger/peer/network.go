@@ -135,7 +135,7 @@ func New(cfg Config) (*Network, error) {
 		fixed:            map[string]bool{},
 		url:              cfg.URL,
 		channel:          cfg.Channel,
-		silentAfter:      silentAfter,
+		silentAfter:      SilentAfter,
 		announced:        map[string]announced{},
 		failed:           map[string]string{},
 		answered:         map[string]time.Time{},

@@ -11,8 +11,8 @@ import (
 // ContactInterval is how often the user of a Network must send each member a request, for Reachability to be right.
 const ContactInterval = time.Second
 
-// silentAfter is how long a member may be silent in one direction before it counts as unreachable.
-const silentAfter = 5 * ContactInterval
+// SilentAfter is how long a member may be silent in one direction before it counts as unreachable.
+const SilentAfter = 5 * ContactInterval
 
 // Reachability reports which members of the newest set are unreachable. A member is reachable if it has lately both
 // answered a request and sent one, because cosignatures and Raft's messages need connections in each direction. Answers

@@ -171,6 +171,7 @@ func (s *nodeStatus) checkKeys(h *wire.Health, row *ledger.Member) {
 // logWaiting logs which members or which command the node is waiting for, and again whenever that changes. It returns
 // when the node is healthy for the first time, or when ctx ends.
 func (s *nodeStatus) logWaiting(ctx context.Context) {
+	started := time.Now()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for last := ""; ; {
@@ -187,7 +188,9 @@ func (s *nodeStatus) logWaiting(ctx context.Context) {
 			continue // logClockReset has the whole command.
 		}
 		why := faultOf(h)
-		if why != last && (strings.Contains(why, "unreachable: ") || strings.Contains(why, "run quorate node ")) {
+		// At first all members count as unreachable, because none has had the time to answer.
+		missing := strings.Contains(why, "unreachable: ") && time.Since(started) > peer.SilentAfter
+		if why != last && (missing || strings.Contains(why, "run quorate node ")) {
 			s.cfg.Log.Warn(why)
 			last = why
 		}
