@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/identity/numbers"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
@@ -200,4 +201,41 @@ func testFormerRecipient(t *testing.T, one, three *operator) {
 			t.Errorf("%s keeps Alice's DID after her statement has expired", o.cfg.Ledger.Operator())
 		}
 	}
+}
+
+// A laggingMirror has no list of operators when it is first asked, and then an empty one until it is refreshed.
+type laggingMirror struct {
+	registry.Ledger
+	Directory
+	asked, refreshed bool
+}
+
+func (m *laggingMirror) Refresh(context.Context) error {
+	m.refreshed = true
+	return nil
+}
+
+func (m *laggingMirror) Operators() ([]Operator, error) {
+	if !m.asked {
+		m.asked = true
+		return nil, reason.New(reason.RegistryStale, "")
+	}
+	if !m.refreshed {
+		return nil, nil
+	}
+	return m.Directory.Operators()
+}
+
+// TestNoticesForANewOperator has an operator request the notices before the other's mirror has its keys.
+func TestNoticesForANewOperator(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	one, two := w.operator("op-one"), w.operator("op-two")
+	mirror := &laggingMirror{Ledger: two.cfg.Ledger, Directory: w}
+	two.verifier.cfg.Ledger = mirror
+	two.peers.cfg.Directory = mirror
+	close(two.verifier.maintained)
+	request := testkit.Must(one.peers.seal(typeNoticeRequest, "op-two", numbers.Cursor{}))
+	_, err := two.verifier.listNotices(t.Context(), envelope{request})
+	expect(t, err, reason.Accepted)
 }

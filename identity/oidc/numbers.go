@@ -65,7 +65,8 @@ type numberVerifier struct {
 	keys    *tokenKeys
 	peers   *peers
 
-	quotas atomic.Pointer[[]daemon.Quota] // see copyNotices
+	quotas     atomic.Pointer[[]daemon.Quota] // see copyNotices
+	maintained chan struct{}                  // closed once Provider.Run has first tried Maintain
 }
 
 // verifyOwnNumber is verifyNumber for a subscriber. If the person has released their number, it adds the evidence for
@@ -151,6 +152,22 @@ func (v *numberVerifier) issueStatements(ctx context.Context, in envelope) (out 
 func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out envelope, err error) {
 	var after numbers.Cursor
 	from, err := v.peers.open(typeNoticeRequest, in.JWT, &after)
+	if is(err, reason.RegistryStale) {
+		// If two operators start together, one asks while the other is still reading the list of operators.
+		select {
+		case <-v.maintained:
+		case <-time.After(5 * time.Second):
+		case <-ctx.Done():
+		}
+		from, err = v.peers.open(typeNoticeRequest, in.JWT, &after)
+	}
+	if is(err, reason.UntrustedOperator) {
+		// A new operator sends this request as soon as it has published its keys, which the mirror may still lack.
+		if err := v.cfg.Ledger.Refresh(ctx); err != nil {
+			return out, err
+		}
+		from, err = v.peers.open(typeNoticeRequest, in.JWT, &after)
+	}
 	if err != nil {
 		return out, err
 	}

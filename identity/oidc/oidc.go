@@ -274,6 +274,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Run rotates the token keys, publishes them, checks the sites of apps and deletes what has expired, until ctx ends.
+// It may be called only once.
 func (p *Provider) Run(ctx context.Context) {
 	defer p.prompter.stop()
 	var sites sync.WaitGroup // Slow sites must not delay the other work.
@@ -287,7 +288,7 @@ func (p *Provider) Run(ctx context.Context) {
 	})
 	// Requests to other operators need the list of operators, and this one's published keys. The first Maintain
 	// provides both. If it fails, those tasks start too, and report what they lack.
-	maintained := make(chan struct{})
+	maintained := p.verifier.maintained
 	tried := sync.OnceFunc(func() { close(maintained) })
 	sites.Go(func() {
 		<-maintained

@@ -58,6 +58,7 @@ func (p *Provider) buildFoundations(ctx context.Context, issuer *url.URL) error 
 func (p *Provider) buildRules() {
 	p.admission = &admission{cfg: &p.cfg, numbers: p.numbers, sessions: p.sessions, peers: p.peers, clients: p.clients}
 	p.verifier = &numberVerifier{cfg: &p.cfg, numbers: p.numbers, hasher: p.hasher, keys: p.keys, peers: p.peers}
+	p.verifier.maintained = make(chan struct{})
 	p.verifier.quotas.Store(new([]daemon.Quota))
 	p.notices = &logoutQueue{cfg: &p.cfg, reader: p.reader, writer: p.writer, web: p.web, sessions: p.sessions,
 		hasher: p.hasher, keys: p.keys, peers: p.peers}
