@@ -5,6 +5,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # release.yml runs the gate too
 
 permissions:
   contents: read
@@ -22,10 +23,10 @@ jobs:
       # The tests need a process that reaps orphans, and Chromium needs shared memory.
       options: --init --shm-size 1g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 20
       # The checkout belongs to another user than the container's.

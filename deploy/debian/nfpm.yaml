@@ -39,3 +39,4 @@ contents:
   - {src: deploy/monitoring/*, dst: /usr/share/quorate/monitoring/, file_info: *data}
   - {src: deploy/nginx/*, dst: /usr/share/quorate/nginx/, file_info: *data}
   - {src: deploy/debian/copyright, dst: /usr/share/doc/quorate/copyright, file_info: *data}
+  - {src: "${BIN}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/quorate/THIRD-PARTY-LICENSES, expand: true, file_info: *data}

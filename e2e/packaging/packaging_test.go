@@ -77,6 +77,7 @@ func TestDebianPackage(t *testing.T) {
 			t.Errorf("%s is empty", path)
 		}
 	}
+	checkLicences(t, filepath.Join(root, "usr/share/doc/quorate"), filepath.Join(root, "usr/bin"))
 	binary := filepath.Join(root, "usr/bin/quorate")
 	if out := run(t, binary, "demo"); !strings.Contains(out, "revoked") {
 		t.Errorf("the demo revoked nothing:\n%s", out)

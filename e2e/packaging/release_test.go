@@ -3,6 +3,7 @@
 package packaging
 
 import (
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -44,11 +45,50 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestWorkflow checks that the GitHub workflow runs the gate, and that actionlint accepts it.
+// TestWorkflow checks that the GitHub workflows have their main steps, that they name each action by its commit, and
+// that actionlint accepts them.
 func TestWorkflow(t *testing.T) {
-	const workflow = ".github/workflows/ci.yml"
-	if !strings.Contains(string(read(t, "../../"+workflow)), "- run: .ci/run\n") {
-		t.Errorf("%s does not run .ci/run", workflow)
+	const gate, release = ".github/workflows/ci.yml", ".github/workflows/release.yml"
+	pinned := regexp.MustCompile(`^\./|@[0-9a-f]{40}$`)
+	for workflow, steps := range map[string][]string{
+		gate: {"run: .ci/run\n"},
+		release: {
+			"run: .ci/check-tag ", "needs: tag\n", "uses: ./" + gate, "needs: gate\n", "run: make release\n",
+			"needs: build\n", "uses: actions/attest@",
+		},
+	} {
+		text := string(read(t, "../../"+workflow))
+		for _, step := range steps {
+			if !strings.Contains(text, step) {
+				t.Errorf("%s lacks %q", workflow, step)
+			}
+		}
+		for _, action := range regexp.MustCompile(`uses: (\S+)`).FindAllStringSubmatch(text, -1) {
+			if !pinned.MatchString(action[1]) {
+				t.Errorf("%s uses %s; name a commit, because a tag can move", workflow, action[1])
+			}
+		}
 	}
-	run(t, testtier.CondaPeer(t, "/opt/actionlint/bin/actionlint"), workflow)
+	run(t, testtier.CondaPeer(t, "/opt/actionlint/bin/actionlint"), gate, release)
+}
+
+// TestCheckTag checks that only the tag of the programs' version can start a release.
+func TestCheckTag(t *testing.T) {
+	testtier.Peer(t, "make")
+	const script, right = "../../.ci/check-tag", "v" + release.Version
+	read(t, script) // Go's test cache must see a change of the script.
+	for _, tag := range []string{right, release.Version, right + "-rc1", right + "0", "v0.0.1", "v*", ""} {
+		out, err := exec.CommandContext(t.Context(), script, tag).CombinedOutput()
+		if (err == nil) != (tag == right) {
+			t.Errorf("the tag %q: %v\n%s", tag, err, out)
+		}
+	}
+}
+
+// TestAnyPatchOfGo checks that go.mod makes nobody download a toolchain who has an older patch of the right Go.
+func TestAnyPatchOfGo(t *testing.T) {
+	text := string(read(t, "../../go.mod"))
+	if !regexp.MustCompile(`\ngo 1\.\d+\.0\n`).MatchString(text) || strings.Contains(text, "\ntoolchain ") {
+		t.Error("go.mod asks for a patch of Go; leave that to RELEASE_GO in the Makefile")
+	}
 }
