@@ -5,13 +5,16 @@ package scripts
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
@@ -28,6 +31,41 @@ func TestReadme(t *testing.T) {
 func TestGettingStarted(t *testing.T) {
 	const page = "../../docs/getting-started"
 	followPages(t, quickStart(t, page+".md", "# Getting started"), quickStart(t, page+".zh-CN.md", "# 入门"))
+}
+
+// TestReadmeLength keeps both READMEs short enough to read at once.
+func TestReadmeLength(t *testing.T) {
+	for _, name := range []string{"README.md", "README.zh-CN.md"} {
+		text := string(testkit.Must(os.ReadFile("../../" + name)))
+		if lines := strings.Count(text, "\n"); lines > 200 {
+			t.Errorf("%s has %d lines, want at most 200; move details to a guide", name, lines)
+		}
+	}
+}
+
+// TestWhitePaper runs the command for each chapter of the white paper. The gate has other tests for each demo.
+func TestWhitePaper(t *testing.T) {
+	testtier.Soak(t)
+	bin := t.TempDir()
+	testkit.Check(t, harness.Build("quorate-scenarios", filepath.Join(bin, "quorate-scenarios")))
+	script := fmt.Sprintf("PATH='%s':$PATH\n", bin) + quickStart(t, "../../docs/white-paper.md", "## The commands")
+	followPages(t, script, script)
+}
+
+// TestUpStartsQuietly starts new and existing consortiums, which must log nothing. The members of an overloaded machine
+// rightly warn of each other, so the gate has only TestCallBeforeTheOrdererRuns and TestNoticesForANewOperator.
+func TestUpStartsQuietly(t *testing.T) {
+	testtier.Soak(t)
+	const script = `
+for dir in a a a b b b c d; do
+	quorate up --listen 127.0.0.1:0 --dir $dir 2>warnings &
+	until [ -f $dir/env ]; do kill -0 $!; sleep 0.2; done
+	if grep . warnings; then exit 1; fi
+	kill $!
+	wait $!
+done
+trap - EXIT`
+	followPages(t, script, script)
 }
 
 // TestPhonesGuide runs the guide's examples against the test double of quorate up.

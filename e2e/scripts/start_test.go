@@ -60,7 +60,7 @@ func followAlone(t *testing.T, script string) {
 	followPages(t, script, script)
 }
 
-// TestReadmeStart runs the three commands at the top of the README.
+// TestReadmeStart runs the README's three commands for one organisation.
 func TestReadmeStart(t *testing.T) {
 	testtier.Peer(t, "lego")
 	script := scriptOf(t, "../../README.md", "## Start alone in three commands")
