@@ -319,7 +319,7 @@ func (s *simulation) campaign(m *simMember, handover bool) {
 	for _, v := range s.honest {
 		if v == m || !s.excludes(v, m.name) && (v.leader == "" || handover) && v.term <= m.term {
 			votes++
-		} else if !s.excludes(v, m.name) && !s.ignores(m, v.name) {
+		} else if !s.excludes(v, m.name) && !s.excludes(m, v.name) {
 			term = max(term, v.term)
 		}
 	}
@@ -336,7 +336,7 @@ func (s *simulation) campaign(m *simMember, handover bool) {
 	}
 }
 
-// heartbeat makes the members follow a leader unless they ignore it, and returns how many do.
+// heartbeat makes the members follow a leader unless they exclude it, and returns how many do.
 func (s *simulation) heartbeat(leader string, term uint64) (followers int) {
 	for _, m := range s.honest {
 		if m.name == leader || !s.excludes(m, leader) && m.term <= term {
@@ -350,7 +350,7 @@ func (s *simulation) heartbeat(leader string, term uint64) (followers int) {
 func (s *simulation) lead(m *simMember) {
 	followers := s.heartbeat(m.name, m.term) + s.helpers()
 	higher := slices.ContainsFunc(s.honest, func(v *simMember) bool {
-		return v.term > m.term && !s.excludes(v, m.name) && !s.ignores(m, v.name)
+		return v.term > m.term && !s.excludes(v, m.name) && !s.excludes(m, v.name)
 	})
 	if higher || 2*followers <= len(s.names) {
 		s.follow(m, "", m.term)
