@@ -23,7 +23,8 @@ const (
 	simStep     = 250 * time.Millisecond // A leader orders one block in each step.
 	simPatience = 10 * time.Second
 	// fewBlocks is how many blocks an honest leader may order before a small transaction. Each of the two flooding
-	// organisations, and each of three other accounts, may get a turn first.
+	// organisations, and each of three other accounts, may get a turn first. A block does not count if its extra
+	// turns have left no room for the fair order.
 	fewBlocks = 8
 )
 
@@ -357,8 +358,13 @@ func (s *simulation) lead(m *simMember) {
 		return
 	}
 	if followers >= s.quorum {
+		carried := m.queue.carried
 		s.finalise(s.execute(s.assemble(m)))
+		onlyExtraTurns := carried != nil && m.queue.carried == carried && m.queue.blocks%cycleLength != fairOrderFirst
 		s.runVendor(m)
+		if onlyExtraTurns {
+			return
+		}
 		for _, p := range s.probes {
 			if p != nil && m.queue.leaves[p.ID] != nil && len(p.Raw) < 1000 && p.Org != "vendor" {
 				p.passed++
