@@ -16,12 +16,15 @@ BENCHMARKS ?= publish ocsp revoke
 # Archives and man pages have the time of the last commit, so that two builds of it are identical.
 export SOURCE_DATE_EPOCH ?= $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 
-.PHONY: build test lint soak bench package licences version release release-files clean $(PROGRAMS:%=$(DIST)/%)
+.PHONY: build quick test lint soak bench package licences version release release-files clean $(PROGRAMS:%=$(DIST)/%)
 
 build: $(PROGRAMS:%=$(DIST)/%)
 
 $(PROGRAMS:%=$(DIST)/%):
 	CGO_ENABLED=$(PKCS11) go build $(BUILDFLAGS) -tags pkcs11 -trimpath -ldflags='-s -w' -o $@ ./cmd/$(@F)
+
+quick:
+	.ci/quick
 
 test:
 	go test ./...

@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/esim"
 	sim "github.com/quorate-pki/quorate/ca/esim/esimtest"
-	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // TestVariants enrols and signs with each kind of card in each kind of modem, both empty and with a key.
@@ -58,7 +58,11 @@ func checkVariant(t *testing.T, m *sim.Modem) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := person.ProvePossession(key, "+8613800000001"); err != nil {
+		cardKey, err := login.CardKey(key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := login.Sign(key, login.PossessionMessage("+8613800000001", cardKey.SPKI)); err != nil {
 			t.Fatalf("enrolling: %v", err)
 		}
 		esim.CheckSigns(t, key)

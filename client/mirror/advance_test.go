@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -21,16 +20,13 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
-	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
-	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // keyInAdvance returns a new key, to which an organisation has given a status in advance.
-func keyInAdvance(t *testing.T, n *operatorstest.Net, org string, action ledger.Action, why uint64) crypto.Signer {
+func keyInAdvance(t *testing.T, n *devnettest.Net, org string, action ledger.Action, why uint64) crypto.Signer {
 	key := devnettest.NewKey(t)
 	n.Operate(t, ledger.OpAdvanceStatus, ledger.AdvanceStatus{
 		Owner:  testkit.Must(n.Client.Registry().Organisation(t.Context(), org)).ID,
@@ -39,7 +35,7 @@ func keyInAdvance(t *testing.T, n *operatorstest.Net, org string, action ledger.
 	return key
 }
 
-func publishWith(t *testing.T, n *operatorstest.Net, key crypto.Signer, serial string) []byte {
+func publishWith(t *testing.T, n *devnettest.Net, key crypto.Signer, serial string) []byte {
 	p, _ := profile.ByName("small-cell")
 	der := testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
 		Profile: p, Key: key, Serial: serial, DNSNames: []string{"cell.acme-cells.example"},
@@ -52,9 +48,9 @@ func publishWith(t *testing.T, n *operatorstest.Net, key crypto.Signer, serial s
 // TestStatusInAdvance checks that a Mirror, a Light and the client's histories agree with the ledger. A certificate
 // that starts revoked must also leave the device with its serial alone.
 func TestStatusInAdvance(t *testing.T) {
-	n, ctx := operatorstest.Start(t, 1), t.Context()
-	device := n.Deliver(t, "ACME-A", n.OpOne)
-	operator := issue(t, n, device.DER)
+	n, ctx := devnettest.Start(t, 1), t.Context()
+	device := n.PublishFor(t, "ACME-A", "op-one")
+	operator := registerCA(t, n).issue(t, device.DER)
 	stolen := keyInAdvance(t, n, "acme-cells", ledger.Revoke, ledger.KeyCompromise)
 	suspended := keyInAdvance(t, n, "acme-cells", ledger.Suspend, ledger.CertificateHold)
 	want := map[string]ledger.Status{
@@ -114,25 +110,4 @@ func TestStatusInAdvance(t *testing.T) {
 
 func historyOf(t *testing.T, c *client.Client, der []byte) *client.VerifiedCertificateHistory {
 	return testkit.Must(c.CertificateHistory(t.Context(), der))
-}
-
-// TestOperatorCertificateInAdvance checks that a service hands out no certificate for a key that its admins have
-// revoked in advance, and that the CRL lists the one that it has signed.
-func TestOperatorCertificateInAdvance(t *testing.T) {
-	n := operatorstest.Start(t, 1)
-	key := keyInAdvance(t, n, "op-one", ledger.Revoke, ledger.KeyCompromise)
-	req := enroll.Request{ID: rand.Text(), PublicKey: key.Public(), Evidence: []byte("test")}
-	req.Names.DNS = []string{"www.op-one.example"}
-	issued, err := n.OpOne.Env.Issuer.Issue(t.Context(), req)
-	if code, _ := reason.CodeOf(err); issued != nil || code != reason.KeyNotAccepted {
-		t.Fatalf("the service returned %v, %v", issued, err)
-	}
-	m := testkit.Must(mirror.Open(mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour,
-		CAs: []*x509.Certificate{n.OpOne.Env.Issuer.Chain()[0]}}))
-	defer m.Close()
-	testkit.Check(t, m.Sync(t.Context()))
-	if listed := testkit.Must(mirror.NewTracker(m).State()).Entries; len(listed) != 1 ||
-		listed[0].Reason != ledger.KeyCompromise {
-		t.Errorf("the CRL would list %+v", listed)
-	}
 }

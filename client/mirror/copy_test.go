@@ -12,12 +12,12 @@ import (
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 func TestImport(t *testing.T) {
-	n, other := operatorstest.Start(t, 1), operatorstest.Start(t, 1)
-	export := func(of *operatorstest.Net, sync bool) []byte {
+	n, other := devnettest.Start(t, 1), devnettest.Start(t, 1)
+	export := func(of *devnettest.Net, sync bool) []byte {
 		m := testkit.Must(mirror.Open(mirror.Config{Client: of.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
 		defer m.Close()
 		if sync {
@@ -28,7 +28,7 @@ func TestImport(t *testing.T) {
 		return archive.Bytes()
 	}
 	ofAnother, empty := export(other, true), export(n, false)
-	before := n.Deliver(t, "ACME-A", n.OpOne)
+	before := n.PublishFor(t, "ACME-A", "op-one")
 	seen := 0
 	cfg := mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour, Rebuild: true,
 		Hooks: []mirror.Hook{{Name: "count", Apply: func(*mirror.Tx, *mirror.Entry) error { seen++; return nil }}}}
@@ -38,7 +38,7 @@ func TestImport(t *testing.T) {
 	var good, escaping bytes.Buffer
 	testkit.Check(t, source.Export(&good))
 	copied := seen
-	after := n.Deliver(t, "ACME-B", n.OpOne)
+	after := n.PublishFor(t, "ACME-B", "op-one")
 
 	archive := tar.NewWriter(&escaping)
 	testkit.Check(t, archive.WriteHeader(&tar.Header{Name: "../outside"}))

@@ -54,7 +54,7 @@ func TestDropsExpiredCertificates(t *testing.T) {
 		t.Error("the mirror drops certificates that a CRL must still list")
 	}
 	h, _ := newHistory(t)
-	device := h.Deliver(t, "ACME-B", h.OpOne)
+	device := h.PublishFor(t, "ACME-B", "op-one")
 	hook := mirror.Hook{Name: "names", Apply: func(tx *mirror.Tx, e *mirror.Entry) error {
 		if c := e.Certificate; c != nil && c.Issued() {
 			return tx.SetUntil(c.Serial, []byte("name"), c.NotAfter)

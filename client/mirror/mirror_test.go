@@ -3,7 +3,6 @@ package mirror_test
 import (
 	"context"
 	"crypto/rand"
-	"crypto/x509"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -25,31 +24,12 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
-	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
-	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/reason"
 )
-
-// issue returns an operator certificate of op-one: for a device, or for its own name if the device is nil.
-func issue(t *testing.T, n *operatorstest.Net, device []byte) []byte {
-	t.Helper()
-	req := enroll.Request{
-		ID:        rand.Text(),
-		PublicKey: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)).Public(),
-		Evidence:  []byte("test"),
-	}
-	if device == nil {
-		req.Names.DNS = []string{"www.op-one.example"}
-	} else {
-		req.Client = testkit.Must(n.OpOne.Env.Issuer.Authenticate(t.Context(),
-			testkit.Must(x509.ParseCertificate(device))))
-	}
-	return testkit.Must(n.OpOne.Env.Issuer.Issue(t.Context(), req)).Certificate.Raw
-}
 
 func change(d devnettest.Device, action ledger.Action, scope ledger.Scope) ledger.StatusChange {
 	c := ledger.StatusChange{
@@ -68,19 +48,21 @@ func change(d devnettest.Device, action ledger.Action, scope ledger.Scope) ledge
 }
 
 func TestStatusFollowsTheLedger(t *testing.T) {
-	n := operatorstest.Start(t, 1)
+	n := devnettest.Start(t, 1)
 	vendor, operator := n.Admins(t, "acme-cells"), n.Admins(t, "op-one")
-	a, b, c := n.Deliver(t, "ACME-A", n.OpOne), n.Deliver(t, "ACME-B", n.OpOne), n.Deliver(t, "ACME-C", n.OpOne)
+	a := n.PublishFor(t, "ACME-A", "op-one")
+	b := n.PublishFor(t, "ACME-B", "op-one")
+	c := n.PublishFor(t, "ACME-C", "op-one")
+	issuer := registerCA(t, n)
 	certs := map[string][]byte{
 		"a":    a.DER,
 		"b":    b.DER,
 		"c":    c.DER,
-		"op-a": issue(t, n, a.DER),
-		"op-b": issue(t, n, b.DER),
-		"op-c": issue(t, n, c.DER),
-		"www":  issue(t, n, nil),
+		"op-a": issuer.issue(t, a.DER),
+		"op-b": issuer.issue(t, b.DER),
+		"op-c": issuer.issue(t, c.DER),
+		"www":  issuer.issue(t, nil),
 	}
-	testkit.Check(t, n.OpOne.Stop()) // so that it cannot follow up on the bulk revocation
 
 	v := testkit.Must(mirror.Open(mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
 	defer v.Close()
@@ -191,10 +173,10 @@ func TestPolicyOfAnotherLedger(t *testing.T) {
 }
 
 func TestRestartAndAge(t *testing.T) {
-	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
+	n := devnettest.Start(t, 1)
 	d := n.Publish(t, "ACME-A")
 	var override atomic.Pointer[http.HandlerFunc]
-	cfg := mirror.Config{Client: behind(t, n.Net, &override), Dir: t.TempDir(), MaxAge: time.Hour}
+	cfg := mirror.Config{Client: behind(t, n, &override), Dir: t.TempDir(), MaxAge: time.Hour}
 	v := testkit.Must(mirror.Open(cfg))
 	defer func() { v.Close() }()
 	want := func(status ledger.Status) {

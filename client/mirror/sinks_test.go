@@ -30,7 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
 
 const notes = `
@@ -43,25 +43,26 @@ command(note, text = str)
 
 // A history is a ledger on which three operator certificates exist, and on which then much happens.
 type history struct {
-	*operatorstest.Net
+	*devnettest.Net
 	t                   *testing.T
+	ca                  *operatorCA
 	good, revoked, bulk *x509.Certificate
 	before, after       uint64 // the size of the log
 	oldPage             []byte // the empty page at before
 }
 
 func newHistory(t *testing.T) (h *history, proceed func()) {
-	h = &history{Net: operatorstest.Start(t, 1), t: t}
-	device := h.Deliver(t, "ACME-A", h.OpOne)
-	h.good = testkit.Must(x509.ParseCertificate(issue(t, h.Net, nil)))
-	h.revoked = testkit.Must(x509.ParseCertificate(issue(t, h.Net, device.DER)))
-	h.bulk = testkit.Must(x509.ParseCertificate(issue(t, h.Net, nil)))
+	h = &history{Net: devnettest.Start(t, 1), t: t}
+	h.ca = registerCA(t, h.Net)
+	device := h.PublishFor(t, "ACME-A", "op-one")
+	h.good = testkit.Must(x509.ParseCertificate(h.ca.issue(t, nil)))
+	h.revoked = testkit.Must(x509.ParseCertificate(h.ca.issue(t, device.DER)))
+	h.bulk = testkit.Must(x509.ParseCertificate(h.ca.issue(t, nil)))
 	h.Deploy(t, "notes", notes, nil)
-	testkit.Check(t, errors.Join(h.OpOne.Stop(), h.OpTwo.Stop())) // so that only the test adds entries
 	h.before = testkit.Must(h.Client.Head(t.Context())).Size
 	h.oldPage = testkit.Must(json.Marshal(h.page(h.before)))
 	return h, func() {
-		publishMany(t, h.Net.Net, 300) // Pages end after every 256 entries, and so inside a block.
+		publishMany(t, h.Net, 300) // Pages end after every 256 entries, and so inside a block.
 		h.Operate(t, ledger.OpStatus, change(device, ledger.Revoke, ledger.ScopeCertificate),
 			h.Admins(t, "acme-cells")...)
 		testkit.Must(h.Call(t, "op-two", "notes", "note", map[string]any{"text": "changed"}))
@@ -72,7 +73,7 @@ func newHistory(t *testing.T) (h *history, proceed func()) {
 	}
 }
 
-func (h *history) issuer() *x509.Certificate { return h.OpOne.Env.Issuer.Chain()[0] }
+func (h *history) issuer() *x509.Certificate { return h.ca.certificate }
 
 // page returns the honest node's page at a log index.
 func (h *history) page(from any) (page wire.Events) {

@@ -46,7 +46,7 @@ var gatewayBugs = []bug{
 		"e2e/gateways", "TestThiefWithStaleAnswers"},
 	{"lost-renewal-survives", "a thief's renewal ends even if a failover has lost it", "enroll/lost.go",
 		[]edit{{"if !known {", "if !known && false {"}},
-		"enroll", "TestOneClientCannotHarmOthers/SQLite"},
+		"enroll/integration", "TestOneClientCannotHarmOthers/SQLite"},
 	{"log-blocks", "a daemon goes on while nobody reads its log", "daemon/logwriter.go",
 		[]edit{{"time.After(logPatience)", "time.After(time.Hour)"}},
 		"daemon", "TestUnreadLog"},

@@ -4,11 +4,11 @@ package main
 var recallBugs = []bug{
 	{"recall-one-round", "a recall follows a device that changes its key while the recall runs",
 		"enroll/batch/recall.go", []edit{{"const maxRounds = 4", "const maxRounds = 1"}},
-		"programs/cli/batch", "TestBoardChangesDuringItsRecall"},
+		"programs/cli/integration", "TestBoardChangesDuringItsRecall"},
 	{"recall-hits-rework", "a recall leaves a board alone that the admins have reworked",
 		"enroll/batch/recall.go", []edit{{"case s.Reworked, b.sharesKey():", "case b.sharesKey():"}},
-		"programs/cli/batch", "TestRecallIsTruthful"},
+		"programs/cli/integration", "TestRecallIsTruthful"},
 	{"revival-unasked", "admins who countersign a batch revive no device unawares",
 		"programs/cli/batch/submit.go", []edit{{"if len(s.Signers) == 1 {", "if true {"}},
-		"programs/cli/batch", "TestAdminsDoNotReviveUnawares"},
+		"programs/cli/integration", "TestAdminsDoNotReviveUnawares"},
 }

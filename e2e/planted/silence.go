@@ -17,7 +17,7 @@ var silenceBugs = []bug{
 	{"hangup-stops-daemon", "a daemon survives SIGHUP", "daemon/process.go",
 		[]edit{{"signal.Reset(syscall.SIGHUP)", ""}}, "e2e/silence", "TestHangup"},
 	{"key-only-in-journal", "a stolen key stays refused if a failover loses its certificate", "enroll/follow.go",
-		[]edit{{"if !inJournal {", "if inJournal {"}}, "enroll", "TestStolenKeyOfALostCertificate"},
+		[]edit{{"if !inJournal {", "if inJournal {"}}, "enroll/integration", "TestStolenKeyOfALostCertificate"},
 	{"position-in-memory", "a stolen key stays refused after a failover", "enroll/follow.go",
 		[]edit{
 			{"	var from uint64\n", ""},
@@ -26,5 +26,5 @@ var silenceBugs = []bug{
 				"`SELECT MAX($1, COALESCE(MAX(size), 0)) FROM enroll_position`, int64(from))"},
 			{"	var revoked []*mirror.Certificate\n",
 				"	defer func() { from = state.Size }()\n	var revoked []*mirror.Certificate\n"},
-		}, "enroll", "TestStolenKeyAfterAFailover"},
+		}, "enroll/integration", "TestStolenKeyAfterAFailover"},
 }

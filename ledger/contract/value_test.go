@@ -1,4 +1,4 @@
-package contract
+package contract_test
 
 import (
 	"bytes"
@@ -6,6 +6,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/quorate-pki/quorate/ledger/contract"
 )
 
 // The encodings are those of RFC 8949, appendix A, except for the last two.
@@ -19,15 +21,15 @@ var encodings = map[string]string{
 
 func TestEncoding(t *testing.T) {
 	for text, want := range encodings {
-		v, err := ValueFromJSON([]byte(text), Type{Kind: "any"})
+		v, err := contract.ValueFromJSON([]byte(text), contract.Type{Kind: "any"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		data, err := EncodeValue(v)
+		data, err := contract.EncodeValue(v)
 		if err != nil || hex.EncodeToString(data) != want {
 			t.Errorf("%s encodes as %x, %v; want %s", text, data, err, want)
 		}
-		if back, err := EncodedToJSON(data); err != nil || string(back) != text {
+		if back, err := contract.EncodedToJSON(data); err != nil || string(back) != text {
 			t.Errorf("%s decodes as %s, %v; want %s", want, back, err, text)
 		}
 	}
@@ -37,24 +39,25 @@ func TestDecodeRejects(t *testing.T) {
 	for _, text := range []string{
 		"", "1817", "1900ff", "0000", "f90014", "f814", "f7", "fb3ff199999999999a", "9fff", "61ff", "a10101",
 		"a2616201616101", "a2616101616101", "c24101", "c249000100000000000000", "c100", "5bffffffffffffffff",
-		strings.Repeat("81", MaxDepth+1) + "00", "c2590201" + strings.Repeat("01", 513),
+		strings.Repeat("81", contract.MaxDepth+1) + "00", "c2590201" + strings.Repeat("01", 513),
 	} {
 		data, _ := hex.DecodeString(text)
-		if v, err := DecodeValue(data); err == nil {
+		if v, err := contract.DecodeValue(data); err == nil {
 			t.Errorf("%s decodes as %v", text, v)
 		}
 	}
 }
 
 func TestParseWords(t *testing.T) {
-	fields := []Field{
-		{Name: "n", Type: Type{Kind: "int"}},
-		{Name: "s", Type: Type{Kind: "string"}, Optional: true},
-		{Name: "ok", Type: Type{Kind: "bool"}, Optional: true},
-		{Name: "l", Type: Type{Kind: "list", Elem: &Type{Kind: "int"}}, Optional: true},
+	inner := []contract.Field{{Name: "b", Type: contract.Type{Kind: "bytes"}}}
+	fields := []contract.Field{
+		{Name: "n", Type: contract.Type{Kind: "int"}},
+		{Name: "s", Type: contract.Type{Kind: "string"}, Optional: true},
+		{Name: "ok", Type: contract.Type{Kind: "bool"}, Optional: true},
+		{Name: "l", Type: contract.Type{Kind: "list", Elem: &contract.Type{Kind: "int"}}, Optional: true},
 		{
 			Name:     "r",
-			Type:     Type{Kind: "record", Fields: []Field{{Name: "b", Type: Type{Kind: "bytes"}}}},
+			Type:     contract.Type{Kind: "record", Fields: inner},
 			Optional: true,
 		},
 	}
@@ -69,10 +72,10 @@ func TestParseWords(t *testing.T) {
 		`n=1 r={"b":"00","z":1,"y":1}`: `r: unknown field "y"`,
 		`n=1 r={"b":"0"}`:              `r.b: "0" is not hexadecimal bytes`,
 	} {
-		record, err := ParseWords(strings.Fields(words), fields)
-		got, _ := ValueToJSON(record)
-		if errors.Is(err, ErrBadArguments) {
-			got = []byte(strings.TrimPrefix(err.Error(), ErrBadArguments.Error()+": "))
+		record, err := contract.ParseWords(strings.Fields(words), fields)
+		got, _ := contract.ValueToJSON(record)
+		if errors.Is(err, contract.ErrBadArguments) {
+			got = []byte(strings.TrimPrefix(err.Error(), contract.ErrBadArguments.Error()+": "))
 		}
 		if string(got) != want {
 			t.Errorf("%s: got %s, want %s", words, got, want)
@@ -86,8 +89,8 @@ func FuzzDecodeValue(f *testing.F) {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if v, err := DecodeValue(data); err == nil {
-			if again, err := EncodeValue(v); err != nil || !bytes.Equal(again, data) {
+		if v, err := contract.DecodeValue(data); err == nil {
+			if again, err := contract.EncodeValue(v); err != nil || !bytes.Equal(again, data) {
 				t.Errorf("%x encodes again as %x, %v", data, again, err)
 			}
 		}

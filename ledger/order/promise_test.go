@@ -76,6 +76,7 @@ type simulation struct {
 
 // TestPromise runs each kind of consortium with several seeds.
 func TestPromise(t *testing.T) {
+	testtier.Slow(t)
 	first, seeds := ledgertest.Seed(t), uint64(1)
 	if testtier.Long() {
 		seeds = 40

@@ -3,25 +3,19 @@ package tlog_test
 import (
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // TestRemember checks that a caching verifier gives the same results as its policy, also for a note that differs from
 // the cached one in a single byte.
 func TestRemember(t *testing.T) {
-	c := ledgertest.Bootstrap(3, 4)
-	p := c.Policy()
-	cp := tlog.Checkpoint{Origin: p.Origin, Size: 7, Root: tlog.LeafHash([]byte("x"))}
-	sigs := []tlog.Signature{tlog.SignCheckpoint(cp, p.Origin, c.Key("ca-b/log"))}
-	for i, m := range []string{"ca-a", "ca-b", "ca-d"} {
-		sigs = append(sigs, tlog.Cosign(cp, c.Set.CosignerName(m), uint64(100+i), c.Key(m+"/cosigning")))
-	}
-	note := tlog.FormatNote(cp, sigs)
+	p := testPolicy(4, 3)
+	checkpoint := testCheckpoint()
+	note := signed(checkpoint, 0, 1, 3)
 	trust := tlog.CachingVerifier(p)
 	for range 2 {
 		got, err := trust.Verify(note)
-		if err != nil || got.Time != 100 || got.Size != 7 {
+		if err != nil || got.Time != 1000 || got.Size != checkpoint.Size {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		for i := range note {

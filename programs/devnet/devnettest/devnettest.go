@@ -179,3 +179,33 @@ func (n *Net) StartPrivate(t testing.TB, now func() time.Time) *Net {
 	testkit.Check(t, err)
 	return p
 }
+
+// PublishFor publishes a small cell of acme-cells and transfers it to the organisation with the name holder.
+func (n *Net) PublishFor(t testing.TB, serial, holder string) Device {
+	t.Helper()
+	device := n.Publish(t, serial)
+	record, err := n.Client.DeviceOf(t.Context(), device.DER)
+	testkit.Check(t, err)
+	to, err := n.Client.Registry().Organisation(t.Context(), holder)
+	testkit.Check(t, err)
+	transfer := ledger.Transfer{Target: record.Key, Previous: record.LastEvent, To: to.ID}
+	n.Operate(t, ledger.OpTransfer, transfer, append(n.Admins(t, "acme-cells"), n.Admins(t, holder)...)...)
+	return device
+}
+
+// Admins returns as many of an organisation's admin keys as it requires.
+func (n *Net) Admins(t testing.TB, org string) []ledger.Signer {
+	t.Helper()
+	return []ledger.Signer{n.Signer(t, org, "admin-1.key"), n.Signer(t, org, "admin-2.key")}
+}
+
+// Operate submits one operation, and fails the test unless the ledger accepts it.
+func (n *Net) Operate(t testing.TB, op ledger.Op, args any, signers ...ledger.Signer) {
+	t.Helper()
+	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
+		time.Now(), signers...)
+	testkit.Check(t, err)
+	if code := result.Verdicts[0].Code; !code.OK() {
+		t.Fatalf("the ledger refused the operation: %s", code)
+	}
+}

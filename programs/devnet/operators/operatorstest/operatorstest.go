@@ -14,7 +14,6 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -38,6 +37,15 @@ type Operator struct {
 func Start(t testing.TB, members int) *Net {
 	t.Helper()
 	return StartOn(t, devnettest.Start(t, members))
+}
+
+// StartWithoutLogin is like Start, but disables the OpenID provider and the other components for people.
+// The services start faster, because each provider would generate an RSA key.
+func StartWithoutLogin(t testing.TB, members int) *Net {
+	t.Helper()
+	return StartOn(t, devnettest.Start(t, members), func(cfg *operator.Config) {
+		cfg.Disabled = []string{"persons", "match", "login", "credentials"}
+	})
 }
 
 // StartOn runs the services of a consortium until the test ends.
@@ -68,30 +76,8 @@ func withClients(t testing.TB, running *operators.Operator) Operator {
 	return o
 }
 
-// Admins returns as many of an organisation's admin keys as it requires.
-func (n *Net) Admins(t testing.TB, org string) []ledger.Signer {
-	t.Helper()
-	return []ledger.Signer{n.Signer(t, org, "admin-1.key"), n.Signer(t, org, "admin-2.key")}
-}
-
 // Deliver publishes a small cell of acme-cells and transfers it to an operator, which can then enrol it.
 func (n *Net) Deliver(t testing.TB, serial string, to Operator) devnettest.Device {
 	t.Helper()
-	device := n.Publish(t, serial)
-	record, err := n.Client.DeviceOf(t.Context(), device.DER)
-	testkit.Check(t, err)
-	transfer := ledger.Transfer{Target: record.Key, Previous: record.LastEvent, To: to.Env.Organisation.ID}
-	n.Operate(t, ledger.OpTransfer, transfer, append(n.Admins(t, "acme-cells"), n.Admins(t, to.Name)...)...)
-	return device
-}
-
-// Operate submits one operation, and fails the test unless the ledger accepts it.
-func (n *Net) Operate(t testing.TB, op ledger.Op, args any, signers ...ledger.Signer) {
-	t.Helper()
-	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
-		time.Now(), signers...)
-	testkit.Check(t, err)
-	if code := result.Verdicts[0].Code; !code.OK() {
-		t.Fatalf("the ledger refused the operation: %s", code)
-	}
+	return n.PublishFor(t, serial, to.Name)
 }
