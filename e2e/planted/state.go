@@ -2,6 +2,10 @@ package main
 
 // stateBugs are the bugs planted in ledger/state.
 var stateBugs = []bug{
+	{"rekey-lifts-suspension", "a vendor's rekey does not lift the holder's suspension of an activation",
+		"ledger/state/statuschange.go",
+		[]edit{{"u.Authority >= ledger.ByHolder", "u.Authority == ledger.ByQuorum"}},
+		"ledger/state", "TestVendorCannotLiftTheHoldersDecision"},
 	{"advance-ignores-key", "a key that is revoked in advance never has a good certificate", "ledger/state/advance.go",
 		[]edit{{"key := s.key.Status", "key := s.certificate.Status"}},
 		"ledger/state", "TestAdvanceRevocationClaimsNoSerial"},

@@ -293,6 +293,12 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Er
 		k.Activation = nil
 	case use.Status == ledger.Revoked: // the new record keeps who revoked the activation
 		k.Activation = nil
+	case suspendedByHolderOrQuorum(use): // the service must not activate the new key, so this counts as their revocation
+		p.endUse(k, ended)
+		revoked := *use
+		revoked.EntryStatus = ended
+		revoked.Authority = use.Authority
+		use = &revoked
 	default:
 		p.endUse(k, ended)
 		use = nil

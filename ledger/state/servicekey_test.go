@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -108,4 +109,44 @@ func TestServiceKeyIsNoAdmin(t *testing.T) {
 	expect("the admins revoke the activation", x.one(endUse, one), reason.Accepted)
 	expect("undoing that", x.step(x.attested("ACME-1"), "ACME-1", serviceOne), reason.ActivationRevoked)
 	expect("the admins activate again", x.step(x.attested("ACME-1"), "ACME-1", one), reason.Accepted)
+}
+
+// The operator's service activates a device that its vendor has brought back with a new key. It must not thereby undo
+// a decision of the operator's admins, whatever the vendor and the device have done in between.
+func TestVendorCannotLiftTheHoldersDecision(t *testing.T) {
+	decisions := map[string]ledger.StatusChange{
+		"good":      {},
+		"suspended": {Action: ledger.Suspend, Scope: ledger.ScopeCustody, Reason: ledger.CertificateHold},
+		"revoked":   {Action: ledger.Revoke, Scope: ledger.ScopeCustody, Reason: ledger.Cessation},
+	}
+	detours := map[string]ledger.StatusChange{
+		"none":        {},
+		"blocklisted": onKey(ledger.Revoke, ledger.Superseded),
+		"compromised": onKey(ledger.Revoke, ledger.KeyCompromise),
+		"suspended":   onKey(ledger.Suspend, ledger.CertificateHold),
+	}
+	for status, decision := range decisions {
+		for name, detour := range detours {
+			t.Run(status+" activation, detour "+name, func(t *testing.T) {
+				x := start(t, 1, plenty, services(nil))
+				x.publish(x.c.Device("ACME-1", dns, 0))
+				x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, serviceOne)
+				x.mustStep(x.attested("ACME-1"), "ACME-1", serviceOne)
+				if status != "good" {
+					expect(t, x.one(x.change("ACME-1", decision), one), reason.Accepted)
+				}
+				if name != "none" {
+					expect(t, x.one(x.change("ACME-1", detour), strings.Fields(acme)...), reason.Accepted)
+				}
+				x.mustStep(byOwnerAlone(x.rekey("ACME-1", "ACME-1b")), "ACME-1", acme)
+				x.reload()
+				if status == "good" {
+					x.mustStep(x.attested("ACME-1b"), "ACME-1b", serviceOne)
+					return
+				}
+				expect(t, x.step(x.attested("ACME-1b"), "ACME-1b", serviceOne), reason.ActivationRevoked)
+				x.mustStep(x.attested("ACME-1b"), "ACME-1b", one)
+			})
+		}
+	}
 }

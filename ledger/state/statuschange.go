@@ -368,8 +368,8 @@ func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Eff
 			}
 			by := e.Authority
 			switch {
-			case keepsQuorum(k, t, r.Status):
-				by = ledger.ByQuorum
+			case keepsAuthority(k, t, c):
+				by = t.Authority
 			case endsWithKey(k, t, c):
 				by = ledger.BySelf
 			}
@@ -389,11 +389,15 @@ func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Eff
 	l.write(record.KindKey, k.ID[:], k.Encode())
 }
 
-// keepsQuorum reports whether the end of an activation is attributed to the quorum, because the quorum had suspended
+// keepsAuthority reports whether the end of an activation is attributed to the holder or the quorum that had suspended
 // it. This stops an owner from evading the suspension by blocklisting the key and rekeying the device.
-func keepsQuorum(k *record.Key, t target, to ledger.Status) bool {
-	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && to == ledger.Revoked &&
-		t.Status == ledger.Suspended && t.Authority == ledger.ByQuorum
+func keepsAuthority(k *record.Key, t target, c *ledger.StatusChange) bool {
+	return endsWithKey(k, t, c) && suspendedByHolderOrQuorum(k.Activation)
+}
+
+// suspendedByHolderOrQuorum reports whether an activation has a suspension that the device's owner may not lift.
+func suspendedByHolderOrQuorum(u *record.Activation) bool {
+	return u.Status == ledger.Suspended && u.Authority >= ledger.ByHolder
 }
 
 // endsWithKey reports whether an activation ends only because its key is blocklisted, or its identity revoked. That is
