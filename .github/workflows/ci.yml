@@ -20,8 +20,9 @@ jobs:
     timeout-minutes: 60
     container:
       image: golang:1.26-bookworm
-      # The tests need a process that reaps orphans, and Chromium needs shared memory.
-      options: --init --shm-size 1g
+      # The tests need a process that reaps orphans, and Chromium needs shared memory. Many tests create network
+      # and mount namespaces, and strongSwan opens /dev/net/tun. Docker's defaults allow neither.
+      options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -29,6 +30,8 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 20
-      # The checkout belongs to another user than the container's.
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      # Tests that cannot create namespaces are skipped, so the gate alone would not notice.
+      - run: unshare --net --mount --pid --fork --mount-proc true
+      # The workspace and HOME belong to the runner's user. As root, Quorate writes nothing below such a directory.
+      - run: cp -R "$GITHUB_WORKSPACE" /src
+      - run: HOME=/root /src/.ci/run

@@ -46,12 +46,15 @@ func TestVersion(t *testing.T) {
 }
 
 // TestWorkflow checks that the GitHub workflows have their main steps, that they name each action by its commit, and
-// that actionlint accepts them.
+// that actionlint accepts them. The gate must be able to create namespaces, and must run in directories of root's.
 func TestWorkflow(t *testing.T) {
 	const gate, release = ".github/workflows/ci.yml", ".github/workflows/release.yml"
 	pinned := regexp.MustCompile(`^\./|@[0-9a-f]{40}$`)
 	for workflow, steps := range map[string][]string{
-		gate: {"run: .ci/run\n"},
+		gate: {
+			"options: --privileged ", "run: unshare --net --mount ", `run: cp -R "$GITHUB_WORKSPACE" /src`,
+			"run: HOME=/root /src/.ci/run\n",
+		},
 		release: {
 			"run: .ci/check-tag ", "needs: tag\n", "uses: ./" + gate, "needs: gate\n", "run: make release\n",
 			"needs: build\n", "uses: actions/attest@",
@@ -72,16 +75,30 @@ func TestWorkflow(t *testing.T) {
 	run(t, testtier.CondaPeer(t, "/opt/actionlint/bin/actionlint"), gate, release)
 }
 
-// TestCheckTag checks that only the tag of the programs' version can start a release.
+// TestCheckTag checks that only the tag of the programs' version can start a release, and only once the changelog no
+// longer calls that version unreleased.
 func TestCheckTag(t *testing.T) {
 	testtier.Peer(t, "make")
-	const script, right = "../../.ci/check-tag", "v" + release.Version
-	read(t, script) // Go's test cache must see a change of the script.
+	checkout := t.TempDir()
+	for _, name := range []string{".ci/check-tag", "Makefile", "internal/release/release.go"} {
+		read(t, "../../"+name) // Go's test cache must see a change of the file.
+		run(t, "cp", "--parents", name, checkout)
+	}
+	script := filepath.Join(checkout, ".ci/check-tag")
+	const right = "v" + release.Version
+
+	write(t, checkout, "CHANGELOG.md", "# Changelog\n\n## "+release.Version+"\n")
 	for _, tag := range []string{right, release.Version, right + "-rc1", right + "0", "v0.0.1", "v*", ""} {
 		out, err := exec.CommandContext(t.Context(), script, tag).CombinedOutput()
 		if (err == nil) != (tag == right) {
 			t.Errorf("the tag %q: %v\n%s", tag, err, out)
 		}
+	}
+
+	write(t, checkout, "CHANGELOG.md", "# Changelog\n\n## "+release.Version+" (not yet released)\n")
+	out, err := exec.CommandContext(t.Context(), script, right).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "CHANGELOG.md") {
+		t.Errorf("a version that the changelog calls unreleased: %v\n%s", err, out)
 	}
 }
 

@@ -24,8 +24,11 @@ var hosts = []string{
 func addressOf(host string) string { return fmt.Sprint("10.77.0.", 1+slices.Index(hosts, host)) }
 
 // isolate gives each host a network namespace with one link to a switch, and a mount namespace that hides the
-// directories of all others.
+// directories of all others. It skips the test if the machine does not allow that, as in an unprivileged container.
 func (w *walkThrough) isolate() {
+	if out, err := exec.Command("unshare", "--net", "--mount", "true").CombinedOutput(); err != nil {
+		w.t.Skipf("the test cannot create its network and mount namespaces: %v: %s", err, out)
+	}
 	names := "127.0.0.1 localhost\n" + addressOf("balancer") + " ca.op-one.example login.op-one.example\n"
 	names += addressOf("shop") + " shop.example.com\n" // A site below .example proves no app.
 	for _, host := range hosts {
