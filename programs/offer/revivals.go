@@ -77,6 +77,10 @@ func CanRevive(bodies [][]byte) bool {
 	})
 }
 
+// catchUpTime is how long a review waits for any node to reach the log size that an offer names. A further node is
+// asked each second.
+const catchUpTime = 5 * time.Second
+
 // checkBefore refuses an offer that names a log index of the future. Its author could otherwise keep the signed offer,
 // and use it to undo a revocation that comes after the review.
 func (f *File) checkBefore(ctx context.Context, c *client.Client) error {
@@ -89,7 +93,9 @@ func (f *File) checkBefore(ctx context.Context, c *client.Client) error {
 	if before == 0 {
 		return nil
 	}
-	_ = c.AwaitSize(ctx, before, time.Second) // This only gives a slow node time. The checkpoint decides.
+	wait, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	_ = c.AwaitSize(wait, before, time.Second) // This only gives a slow node time. The checkpoint decides.
 	_, head, err := c.Checkpoint(ctx)
 	if err != nil {
 		return err

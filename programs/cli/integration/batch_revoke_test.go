@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -18,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ca/profile"
-	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
@@ -459,15 +459,11 @@ func TestOfferFromTheFuture(t *testing.T) {
 		t.Errorf("an offer without a log size: %v", err)
 	}
 
-	// The node would wait half a minute for its log to grow, so a proxy refuses that request at once.
-	routes := http.NewServeMux()
-	routes.Handle("/", testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0]))))
-	routes.Handle("/v1/main/receipts", http.NotFoundHandler())
-	proxy := httptest.NewServer(routes)
-	defer proxy.Close()
-	c := testkit.Must(client.New(client.Config{Nodes: []string{proxy.URL}, Policy: n.Client.Trust().File()}))
+	// The node would wait half a minute for its log to grow. The review must give up before that.
+	ctx, cancel := context.WithTimeout(t.Context(), 29*time.Second)
+	defer cancel()
 	rework := ledger.EncodeBody(ledger.OpRework, ledger.Rework{Before: 1 << 20})
-	_, err = offer.LookUp(t.Context(), c, testkit.Must(offer.New(terms, [][]byte{rework})))
+	_, err = offer.LookUp(ctx, n.Client, testkit.Must(offer.New(terms, [][]byte{rework})))
 	if code, _ := reason.CodeOf(err); code != reason.OfferUnsupported {
 		t.Errorf("an offer with a log size of the future: %v", err)
 	}
