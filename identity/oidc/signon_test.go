@@ -3,6 +3,7 @@ package oidc
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -385,6 +386,20 @@ func TestPlantedLogin(t *testing.T) {
 		victim.open(attacker.url).shows(t, http.StatusForbidden, reason.WrongBrowser.String())
 	}
 	attacker.open(shop.authorizeURL("openid")).open(address.String()).shows(t, http.StatusOK, `id="phone"`)
+
+	// The attacker has left the binding cookie alone. Browsers enforce that only for a cookie of this form.
+	o.cfg.Issuer = "https://login.example" // The request still goes to the test's listener.
+	o.restart()
+	browser := newTab()
+	browser.stopAt = "/"
+	resp := testkit.Must(browser.Get(shop.authorizeURL("openid")))
+	defer resp.Body.Close()
+	protected := slices.ContainsFunc(resp.Cookies(), func(c *http.Cookie) bool {
+		return c.Name == "__Host-quorate-"+bindingCookie+"-op-one" && c.Secure && c.Path == "/" && c.Domain == ""
+	})
+	if !protected {
+		t.Errorf("got the cookies %v, want a binding cookie with __Host-, Secure, Path=/ and no Domain", resp.Cookies())
+	}
 }
 
 func TestAnotherAppCannotEndALogin(t *testing.T) {
