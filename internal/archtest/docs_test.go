@@ -61,6 +61,34 @@ func hasAnchor(page, anchor string) bool {
 	return false
 }
 
+// TestCMPCommandsNameTheServer checks that each "openssl cmp" in a page or a recipe that trusts a root also names the
+// server. OpenSSL otherwise accepts a response from any certificate under that root, so a device could pose as the CA.
+// A command that has only a shared secret accepts no signed response, and needs no name.
+func TestCMPCommandsNameTheServer(t *testing.T) {
+	enterRoot(t)
+	trusting := regexp.MustCompile(`openssl cmp\b.*\s-trusted\b.*`)
+	found := 0
+	check := func(name string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return err
+		}
+		text := strings.ReplaceAll(string(testkit.Must(os.ReadFile(name))), "\\\n", " ")
+		for _, command := range trusting.FindAllString(text, -1) {
+			found++
+			if !strings.Contains(command, "-expect_sender") {
+				t.Errorf("%s has a command without -expect_sender: %s", name, command)
+			}
+		}
+		return nil
+	}
+	for _, top := range append(testkit.Must(filepath.Glob("*.md")), "docs", "deploy") {
+		testkit.Check(t, filepath.WalkDir(top, check))
+	}
+	if found == 0 {
+		t.Error("no page has such a command")
+	}
+}
+
 // TestTour checks that the files and directories that ARCHITECTURE.md names exist. Where the page says "`Name` in
 // `file.go`", that file must declare the function.
 func TestTour(t *testing.T) {
