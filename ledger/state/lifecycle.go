@@ -293,7 +293,8 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Er
 		k.Activation = nil
 	case use.Status == ledger.Revoked: // the new record keeps who revoked the activation
 		k.Activation = nil
-	case suspendedByHolderOrQuorum(use): // the service must not activate the new key, so this counts as their revocation
+	case suspendedByHolderOrQuorum(use):
+		// This counts as their revocation, because the holder's service would otherwise activate the new key.
 		p.endUse(k, ended)
 		revoked := *use
 		revoked.EntryStatus = ended
