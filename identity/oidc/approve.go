@@ -193,11 +193,11 @@ func (ap *approvals) answerFromPhone(ctx context.Context, a phone.Answer) (none 
 func (ap *approvals) approve(
 	ctx context.Context, s *session, r *phone.Request, who *person.Person, a phone.Answer,
 ) (err error) {
-	if err := checkConsent(r, a.Consent); err != nil {
-		return err
-	}
 	// Each key has its own count, so that the thief of one cannot keep the person from signing in and removing it.
 	if err := ap.approvalLimits.count("login " + a.KeyID); err != nil {
+		return err
+	}
+	if err := checkConsent(r, a.Consent); err != nil {
 		return err
 	}
 	now := ap.cfg.Now()

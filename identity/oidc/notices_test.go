@@ -239,3 +239,32 @@ func TestNoticesForANewOperator(t *testing.T) {
 	_, err := two.verifier.listNotices(t.Context(), envelope{request})
 	expect(t, err, reason.Accepted)
 }
+
+// An unreachableLedger counts the refreshes, which all fail.
+type unreachableLedger struct {
+	registry.Ledger
+	refreshes int
+}
+
+func (l *unreachableLedger) Refresh(context.Context) error {
+	l.refreshes++
+	return context.DeadlineExceeded
+}
+
+func TestStrangersShareOneRefresh(t *testing.T) {
+	t.Parallel()
+	earlier := time.Now()
+	w := newWorld(t)
+	one, two := w.operator("op-one"), w.operator("op-two")
+	counter := &unreachableLedger{Ledger: two.cfg.Ledger}
+	two.verifier.cfg.Ledger = counter
+	misdirected := testkit.Must(one.peers.seal(typeNoticeRequest, "op-three", numbers.Cursor{}))
+	for _, request := range []string{"malformed", misdirected} {
+		_, err := two.verifier.listNotices(t.Context(), envelope{request})
+		expect(t, err, reason.UntrustedOperator)
+	}
+	two.verifier.refreshSince(t.Context(), earlier)
+	if counter.refreshes != 1 {
+		t.Errorf("got %d refreshes, want 1", counter.refreshes)
+	}
+}

@@ -67,6 +67,9 @@ type numberVerifier struct {
 
 	quotas     atomic.Pointer[[]daemon.Quota] // see copyNotices
 	maintained chan struct{}                  // closed once Provider.Run has first tried Maintain
+
+	refreshing sync.Mutex
+	refreshed  time.Time // when refreshSince last began to query the ledger
 }
 
 // verifyOwnNumber is verifyNumber for a subscriber. If the person has released their number, it adds the evidence for
@@ -150,6 +153,9 @@ func (v *numberVerifier) issueStatements(ctx context.Context, in envelope) (out 
 
 // listNotices answers another operator's copyNotices.
 func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out envelope, err error) {
+	if _, _, err := parseSealed(typeNoticeRequest, in.JWT); err != nil {
+		return out, err
+	}
 	var after numbers.Cursor
 	from, err := v.peers.open(typeNoticeRequest, in.JWT, &after)
 	if is(err, reason.RegistryStale) {
@@ -163,9 +169,7 @@ func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out enve
 	}
 	if is(err, reason.UntrustedOperator) {
 		// A new operator sends this request as soon as it has published its keys, which the mirror may still lack.
-		if err := v.cfg.Ledger.Refresh(ctx); err != nil {
-			return out, err
-		}
+		v.refreshSince(ctx, time.Now())
 		from, err = v.peers.open(typeNoticeRequest, in.JWT, &after)
 	}
 	if err != nil {
@@ -177,6 +181,24 @@ func (v *numberVerifier) listNotices(ctx context.Context, in envelope) (out enve
 	}
 	out.JWT, err = v.peers.seal(typeNotices, from.Name, page)
 	return out, err
+}
+
+// refreshSince refreshes the mirror, unless a refresh has begun since a request arrived. Anybody can send a request, so
+// refreshes are a second apart, and all requests that wait share the next one.
+func (v *numberVerifier) refreshSince(ctx context.Context, arrived time.Time) {
+	v.refreshing.Lock()
+	defer v.refreshing.Unlock()
+	if v.refreshed.After(arrived) {
+		return
+	}
+	if !daemon.Sleep(ctx, time.Until(v.refreshed.Add(time.Second))) {
+		return
+	}
+	v.refreshed = time.Now()
+	// A client that hangs up must not cancel the refresh for the others.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	_ = v.cfg.Ledger.Refresh(ctx) // After a failure, the request gets the same refusal as before.
 }
 
 // copyNotices fetches the new notices of all other operators at once, for at most a minute. The map keeps its progress.

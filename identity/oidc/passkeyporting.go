@@ -144,11 +144,11 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
-	old, err := p.peers.other(m.Operator)
-	if err != nil {
+	if err := p.approvalLimits.count(m.Phone); err != nil {
 		return err
 	}
-	if err := p.approvalLimits.count(m.Phone); err != nil {
+	old, err := p.peers.other(m.Operator)
+	if err != nil {
 		return err
 	}
 	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: m.newcomer()},

@@ -88,11 +88,9 @@ func (p *peers) seal(kind, to string, message any) (string, error) {
 
 // open verifies and decodes a message from another operator, and returns the sender.
 func (p *peers) open(kind, sealed string, message any) (*Operator, error) {
-	var claims jwt.Claims
-	token, err := jwt.ParseSigned(sealed, []jose.SignatureAlgorithm{jose.ES256})
-	if err != nil || token.Headers[0].ExtraHeaders[jose.HeaderType] != kind ||
-		token.UnsafeClaimsWithoutVerification(&claims) != nil {
-		return nil, reason.New(reason.UntrustedOperator, "the message is not a %s", kind)
+	token, claims, err := parseSealed(kind, sealed)
+	if err != nil {
+		return nil, err
 	}
 	from, err := p.other(claims.Issuer)
 	if err != nil {
@@ -106,6 +104,17 @@ func (p *peers) open(kind, sealed string, message any) (*Operator, error) {
 		return nil, reason.New(reason.UntrustedOperator, "the message has expired or is for another operator")
 	}
 	return from, nil
+}
+
+// parseSealed parses a message of the given kind, without verifying it.
+func parseSealed(kind, sealed string) (*jwt.JSONWebToken, jwt.Claims, error) {
+	var claims jwt.Claims
+	token, err := jwt.ParseSigned(sealed, []jose.SignatureAlgorithm{jose.ES256})
+	if err != nil || token.Headers[0].ExtraHeaders[jose.HeaderType] != kind ||
+		token.UnsafeClaimsWithoutVerification(&claims) != nil {
+		return nil, claims, reason.New(reason.UntrustedOperator, "the message is not a %s", kind)
+	}
+	return token, claims, nil
 }
 
 // askHome sends a signed request to a home operator, and verifies and decodes the response. It returns the operator's
