@@ -404,17 +404,21 @@ func (k *Keeper) Purge(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, h := range heads {
-		err := k.writer.Drain(ctx, `DELETE FROM audit_records WHERE chain = $1 AND sequence IN
-			(SELECT sequence FROM audit_records WHERE chain = $1 AND sequence <= $2 ORDER BY sequence LIMIT 500)`,
-			h.Chain, h.Size)
-		if err != nil {
-			return err
-		}
-		_, err = k.writer.Exec(ctx, `DELETE FROM audit_anchors WHERE chain = $1 AND size <= $2`, h.Chain, h.Size)
-		if err != nil {
-			return err
-		}
+	var failures []error
+	for _, h := range heads { // One chain's failure must not keep the records of the others.
+		failures = append(failures, k.purgeChain(ctx, h))
 	}
-	return nil
+	return errors.Join(failures...)
+}
+
+// purgeChain deletes a chain's records up to a head, and then their anchors.
+func (k *Keeper) purgeChain(ctx context.Context, h Head) error {
+	err := k.writer.Drain(ctx, `DELETE FROM audit_records WHERE chain = $1 AND sequence IN
+		(SELECT sequence FROM audit_records WHERE chain = $1 AND sequence <= $2 ORDER BY sequence LIMIT 500)`,
+		h.Chain, h.Size)
+	if err != nil {
+		return err
+	}
+	_, err = k.writer.Exec(ctx, `DELETE FROM audit_anchors WHERE chain = $1 AND size <= $2`, h.Chain, h.Size)
+	return err
 }
