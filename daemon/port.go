@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -138,6 +140,9 @@ func (d *Daemon) open(l Listener) (p *Port, err error) {
 // listenUnix listens on a socket that only the process's user and group can use. It replaces a socket that a crash
 // left.
 func listenUnix(path string) (net.Listener, error) {
+	if err := durable.RefuseRoot(path); err != nil {
+		return nil, input.Usage(err)
+	}
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
 		if conn, err := net.Dial("unix", path); err == nil {
 			return nil, errors.Join(fmt.Errorf("another process listens on %s", path), conn.Close())

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 const maxConfigSize = 1 << 20 // bytes
@@ -110,6 +111,23 @@ func (s *Settings) CheckFiles() error {
 	}
 	if _, err := (TLSFiles{s.Path(s.TLS.Certificate), s.Path(s.TLS.Key)}).read(); err != nil {
 		return fmt.Errorf("tls: %w", err)
+	}
+	return nil
+}
+
+// RefuseRoot applies [durable.RefuseRoot] to the monitor's socket, and to the configured paths at which a daemon will
+// write. It skips empty paths. The error is a usage error, because a restart would not help.
+func (s *Settings) RefuseRoot(paths ...string) error {
+	if socket, unix := strings.CutPrefix(s.Monitor, unixPrefix); unix {
+		paths = append([]string{socket}, paths...)
+	}
+	for _, path := range paths {
+		if path == "" {
+			continue
+		}
+		if err := durable.RefuseRoot(s.Path(path)); err != nil {
+			return input.Usage(err)
+		}
 	}
 	return nil
 }

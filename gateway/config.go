@@ -161,8 +161,26 @@ func (c *Config) Check() error {
 	return errors.Join(err, c.Rules.Check(), c.ForwardAuth.check(), c.Files.check())
 }
 
-// CheckFiles checks the nodes' URLs, the trust policy and the certificates for TLS.
+// checkOutputs checks every path at which the gateway will write. A gateway that found out only when a file changes
+// would report that it is ready, and then fail to pass a revocation on.
+func (c *Config) checkOutputs() error {
+	paths := []string{c.State, filepath.Join(c.State, "view"), filepath.Join(c.State, "light")}
+	if c.Files != nil {
+		paths = append(paths, c.Files.Bundle, c.Files.CRLs, c.Files.CADir)
+	}
+	if c.ForwardAuth != nil {
+		if socket, unix := strings.CutPrefix(c.ForwardAuth.Listen, "unix:"); unix {
+			paths = append(paths, socket)
+		}
+	}
+	return c.RefuseRoot(paths...)
+}
+
+// CheckFiles checks the outputs, the nodes' URLs, the trust policy and the certificates for TLS.
 func (c *Config) CheckFiles() (err error) {
+	if err := c.checkOutputs(); err != nil {
+		return err
+	}
 	if c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != "" {
 		_, err = input.ReadChain(c.Path(c.ForwardAuth.ProxyCertificates))
 	}

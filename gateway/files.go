@@ -215,10 +215,7 @@ func (w *fileWriter) write(name string, data []byte) (changed bool, _ error) {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
 		return false, nil
 	}
-	if err := durable.RefuseRoot(filepath.Dir(path)); err != nil {
-		return false, err
-	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := durable.MkdirAll(durable.Dir(path), 0o755); err != nil {
 		return false, err
 	}
 	if err := durable.WriteFile(path, data, 0o666); err != nil {

@@ -78,6 +78,9 @@ func Start(cfg *Config, opts daemon.Options) (*Gateway, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
+	if err := cfg.checkOutputs(); err != nil {
+		return nil, err
+	}
 	d, err := daemon.New(cfg.Settings, opts)
 	if err != nil {
 		return nil, err

@@ -73,6 +73,9 @@ func (s Store) Block(id ID) error {
 
 // Unblock lifts a local block.
 func (s Store) Unblock(id ID) error {
+	if err := durable.RefuseRoot(s.blockFile(id)); err != nil {
+		return err
+	}
 	err := os.Remove(s.blockFile(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return reason.New(reason.NoLink, "link %s is not blocked in %s", id.Short(), s)
@@ -114,7 +117,8 @@ func (s Store) list(subdirectory string) (map[ID]fs.DirEntry, error) {
 // writeFile replaces a file atomically and durably. It creates the directory, and sets the mode despite the umask.
 func writeFile(name string, data []byte, mode fs.FileMode) error {
 	dir := filepath.Dir(name)
-	if err := os.MkdirAll(dir, mode|mode&0o444>>2); err != nil { // whoever may read the file may enter the directory
+	// Whoever may read the file may enter the directory.
+	if err := durable.MkdirAll(dir, mode|mode&0o444>>2); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(name, data, mode); err != nil {

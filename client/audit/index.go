@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
@@ -19,6 +20,9 @@ type index struct{ db *pebble.DB }
 var _ state.Loader = (*index)(nil)
 
 func openIndex(fsys vfs.FS, dir string) (*index, error) {
+	if err := durable.RefuseRoot(dir); err != nil {
+		return nil, err
+	}
 	db, err := pebble.Open(dir, &pebble.Options{FS: fsys, Logger: quiet{}, FormatMajorVersion: pebble.FormatNewest})
 	if errors.Is(err, syscall.EAGAIN) { // Another process holds the lock.
 		return nil, errors.New("another quorate audit process is using the copy; stop it first")

@@ -18,7 +18,7 @@ const exportsName = "exports"
 // Export writes a consistent copy of the mirror for [Import], as a tar archive. The mirror keeps following the log.
 func (m *Mirror) Export(w io.Writer) error {
 	exports := filepath.Join(m.cfg.Dir, exportsName)
-	if err := os.MkdirAll(exports, 0o700); err != nil {
+	if err := durable.MkdirAll(exports, 0o700); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp(exports, "")
@@ -47,11 +47,14 @@ func Import(ctx context.Context, cfg Config, from io.Reader) (size uint64, err e
 	}
 	cfg.Dir = dir + ".new"
 	cfg.Rebuild = false
+	if err := durable.RefuseRoot(cfg.Dir); err != nil {
+		return 0, err
+	}
 	defer os.RemoveAll(cfg.Dir)
 	if err := os.RemoveAll(cfg.Dir); err != nil {
 		return 0, err
 	}
-	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+	if err := durable.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return 0, err
 	}
 	if err := extract(tar.NewReader(from), cfg.Dir); err != nil {

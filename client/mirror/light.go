@@ -91,6 +91,9 @@ type position struct {
 
 // OpenLight opens a Light without contacting a node. Lookups work only while Run is running.
 func OpenLight(cfg LightConfig) (*Light, error) {
+	if err := durable.RefuseRoot(cfg.Dir); err != nil {
+		return nil, err
+	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	k := newKnowledge(postQuantum(cfg.Client))
 	l := &Light{

@@ -179,10 +179,7 @@ func hookKey(hook string, key []byte) []byte {
 }
 
 func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
-	if err := durable.RefuseRoot(dir); err != nil {
-		return nil, err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	// Most keys are hashes, so each compaction rewrites the level below. Compacting late and into a large level saves

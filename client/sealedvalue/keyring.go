@@ -31,7 +31,7 @@ func (k Keyring) generate() (public []byte, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(string(k), 0o700); err != nil {
+	if err := durable.MkdirAll(string(k), 0o700); err != nil {
 		return nil, err
 	}
 	public = key.PublicKey().Bytes()

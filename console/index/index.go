@@ -27,6 +27,7 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -182,6 +183,9 @@ func pauseAfter(worked time.Duration, growing, caughtUp bool) (pause time.Durati
 
 // create creates the file with mode 0600 unless it exists.
 func (x *Index) create() (fs.FileInfo, error) {
+	if err := durable.RefuseRoot(x.cfg.Path); err != nil {
+		return nil, err
+	}
 	if info, err := os.Stat(x.cfg.Path); !errors.Is(err, fs.ErrNotExist) {
 		return info, err
 	}
@@ -199,6 +203,9 @@ func (x *Index) create() (fs.FileInfo, error) {
 
 // remove deletes the file and SQLite's files next to it.
 func (x *Index) remove() error {
+	if err := durable.RefuseRoot(x.cfg.Path); err != nil {
+		return err
+	}
 	for _, suffix := range []string{"-wal", "-shm", ""} {
 		if err := os.Remove(x.cfg.Path + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -43,7 +43,7 @@ func WriteArchive(ctx context.Context, l Ledger, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	return durable.Write(filepath.Join(dir, ArchiveName), 0o600, func(file io.Writer) error {

@@ -91,7 +91,7 @@ func readCopy(file string) (sourced, error) {
 
 // writeCopy stores the policy before its source. After a crash in between, choose only repeats its decision.
 func writeCopy(file string, s sourced) error {
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(file, s.policy.Format(), 0o644); err != nil {
@@ -103,6 +103,9 @@ func writeCopy(file string, s sourced) error {
 
 // RemoveCopy deletes the files of a [Config.Copy], and any other whose name begins with its name.
 func RemoveCopy(file string) error {
+	if err := durable.RefuseRoot(filepath.Dir(file)); err != nil {
+		return err
+	}
 	entries, err := os.ReadDir(filepath.Dir(file))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -216,7 +215,7 @@ func RemovedPath(dir string, it Item) string {
 // KeepRemoved saves the certificate of a board that leaves a batch or a station. The board can still publish a
 // CA-issued certificate itself, so the admins need the file to revoke its key.
 func KeepRemoved(dir string, it Item) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := durable.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	return durable.WriteFile(RemovedPath(dir, it), ca.EncodeCertificate(it.DER), 0o644)

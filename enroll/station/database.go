@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -41,7 +41,7 @@ CREATE INDEX IF NOT EXISTS certificates_by_batch ON certificates (batch);`
 
 // openDatabase opens a station's database, and creates it and its directory if necessary.
 func openDatabase(cfg *Config) (*store.DB, error) {
-	if err := os.MkdirAll(cfg.statePath(batchesDir), 0o700); err != nil {
+	if err := durable.MkdirAll(cfg.statePath(batchesDir), 0o700); err != nil {
 		return nil, err
 	}
 	db, err := servicedb.Connect(cfg.statePath(databaseName))

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime"
 )
 
@@ -25,7 +24,7 @@ func WriteFile(name string, data []byte, perm fs.FileMode) error {
 // Write is like WriteFile, but fill streams the content. If fill fails, the old content remains. Concurrent calls for
 // the same name are safe, and the last one to finish wins. A crash may leave a file whose name ends in ".tmp".
 func Write(name string, perm fs.FileMode, fill func(io.Writer) error) error {
-	if err := RefuseRoot(filepath.Dir(name)); err != nil {
+	if err := RefuseRoot(Dir(name)); err != nil {
 		return err
 	}
 	tmp := name + "." + rand.Text() + ".tmp"
@@ -39,7 +38,7 @@ func Write(name string, perm fs.FileMode, fill func(io.Writer) error) error {
 	if err := os.Rename(tmp, name); err != nil {
 		return fmt.Errorf("replacing %s: %w", name, errors.Join(err, os.Remove(tmp)))
 	}
-	return SyncDir(filepath.Dir(name))
+	return SyncDir(Dir(name))
 }
 
 // fillAndClose writes and syncs a file. It closes the file after a failure too.
@@ -56,11 +55,17 @@ func fillAndClose(f *os.File, fill func(io.Writer) error) error {
 // WriteFileUnsynced is like WriteFile, but does not wait for the disk. Other processes see the whole file or none, but
 // a power cut may lose it. It suits many small files that can be written again.
 func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
-	if err := RefuseRoot(filepath.Dir(name)); err != nil {
+	if err := RefuseRoot(Dir(name)); err != nil {
 		return err
 	}
-	tmp := name + ".tmp"
-	if err := os.WriteFile(tmp, data, perm); err != nil {
+	tmp := name + "." + rand.Text() + ".tmp"
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		_ = os.Remove(tmp) // A full disk may have left a partial file.
 		return err
 	}
@@ -74,7 +79,7 @@ func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
 // Create writes and syncs a new file. If the file exists, the error wraps fs.ErrExist. A crash may leave the file
 // incomplete, but a failure does not.
 func Create(name string, data []byte, perm fs.FileMode) error {
-	if err := RefuseRoot(filepath.Dir(name)); err != nil {
+	if err := RefuseRoot(Dir(name)); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
@@ -88,7 +93,7 @@ func Create(name string, data []byte, perm fs.FileMode) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(name))
 	}
-	return SyncDir(filepath.Dir(name))
+	return SyncDir(Dir(name))
 }
 
 // SyncDir makes a directory's entries durable.

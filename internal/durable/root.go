@@ -5,11 +5,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // RefuseRoot returns an error if this process runs as root, and another user controls the way to a path. That user
 // could swap a directory for a link at any moment, and so have root write somewhere else. Each function of this package
-// that writes a file applies the rule to the file's directory.
+// that writes a file applies the rule to the file's directory. Pass the path as it will be used, without cleaning it.
 func RefuseRoot(path string) error {
 	foreign, info := OtherOwner(path)
 	if info == nil {
@@ -29,7 +30,12 @@ func OtherOwner(path string) (string, fs.FileInfo) {
 	if top, err := os.Stat("/"); err == nil {
 		root, _, _ = Owner(top) // In a user namespace, the machine's root has another id than 0.
 	}
-	for _, step := range waysTo(path) {
+	// A caller may go on to use filepath.Join, which cleans the path. With ".." after a link, that leads elsewhere.
+	steps := waysTo(path)
+	if strings.Contains(path, "..") {
+		steps = append(steps, waysTo(filepath.Clean(path))...)
+	}
+	for _, step := range steps {
 		info, err := os.Lstat(step)
 		if err != nil {
 			continue // A write cannot get through this path either.
@@ -45,26 +51,52 @@ func OtherOwner(path string) (string, fs.FileInfo) {
 	return "", nil
 }
 
-// waysTo returns a path and all directories above it, followed by the same for the target of each link among them.
-func waysTo(start string) (paths []string) {
+// waysTo returns each path that the kernel visits to resolve a path, from the top. A component that does not exist
+// counts as a directory, because the caller may create it.
+func waysTo(path string) (steps []string) {
 	const maxLinks = 40 // Linux follows no more.
-	if abs, err := filepath.Abs(start); err == nil {
-		start = abs
+	if !filepath.IsAbs(path) {
+		dir, _ := os.Getwd() // Nothing can be written in a directory that has been deleted.
+		path = dir + "/" + path
 	}
-	starts := []string{start}
-	for i := 0; i < len(starts) && i <= maxLinks; i++ {
-		for path := starts[i]; path != filepath.Dir(path); path = filepath.Dir(path) {
-			paths = append(paths, path)
-			target, err := os.Readlink(path)
-			if err != nil {
-				continue
-			}
-			if !filepath.IsAbs(target) {
-				parent, _ := filepath.EvalSymlinks(filepath.Dir(path)) // Readlink has just passed through it.
-				target = filepath.Join(parent, target)
-			}
-			starts = append(starts, target)
+	dir := "/"
+	links := 0
+	for path != "" && links <= maxLinks {
+		name, rest, _ := strings.Cut(path, "/")
+		path = rest
+		step := filepath.Join(dir, name) // There is no link in dir, so ".." is its real parent.
+		steps = append(steps, step)
+		target, err := os.Readlink(step)
+		if err != nil {
+			dir = step
+			continue
+		}
+		links++
+		path = target + "/" + rest
+		if filepath.IsAbs(target) {
+			dir = "/"
 		}
 	}
-	return paths
+	return steps
+}
+
+// Dir is like filepath.Dir, but does not clean the path. The directory of "link/../file" is the parent of the link's
+// target, and not ".".
+func Dir(path string) string {
+	dir, _ := filepath.Split(path)
+	if dir == "" {
+		return "."
+	}
+	return dir
+}
+
+// MkdirAll is like os.MkdirAll, but [RefuseRoot] applies, also if the directory exists.
+func MkdirAll(dir string, perm fs.FileMode) error {
+	if err := RefuseRoot(dir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, perm); err != nil {
+		return err
+	}
+	return RefuseRoot(dir) // In a directory such as /tmp, another user may have created it first.
 }

@@ -97,7 +97,7 @@ func (c *userConfig) write() error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
 		return input.Usage(err)
 	}
 	path := c.path

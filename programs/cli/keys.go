@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/keystore"
@@ -39,7 +38,7 @@ type GeneratedKey struct {
 // is the value of [TokenFlag].
 func GenerateKeys(token string, files ...NewKeyFile) (keys []GeneratedKey, _ error) {
 	for _, f := range files {
-		if err := durable.RefuseRoot(filepath.Dir(f.Name)); err != nil {
+		if err := durable.RefuseRoot(durable.Dir(f.Name)); err != nil {
 			return nil, input.Usage(err)
 		}
 		for _, path := range []string{f.Name + ".key", f.Name + ".pub"} {
@@ -49,7 +48,7 @@ func GenerateKeys(token string, files ...NewKeyFile) (keys []GeneratedKey, _ err
 		}
 	}
 	for _, f := range files {
-		if err := os.MkdirAll(filepath.Dir(f.Name), 0o700); err != nil {
+		if err := durable.MkdirAll(durable.Dir(f.Name), 0o700); err != nil {
 			return nil, input.Usage(err)
 		}
 		key, err := f.create(token)

@@ -89,7 +89,7 @@ func RedirectContexts(ctx context.Context, origin string, nodes []string, policy
 		if err != nil {
 			return "", err
 		}
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return "", err
 		}
 		if saved.Policy, err = copyInto(dir, policy); err != nil {
@@ -119,7 +119,7 @@ func SetAdminFile(ctx context.Context, name string, file admin.File) (string, er
 	if err != nil {
 		return "", err
 	}
-	if err := os.MkdirAll(filepath.Dir(saved.Service), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(saved.Service), 0o700); err != nil {
 		return "", err
 	}
 	if err := file.Write(saved.Service); err != nil {
@@ -146,7 +146,7 @@ func (c *userConfig) reserve(preferred string) (name, dir string, _ error) {
 	if err != nil {
 		return "", "", err
 	}
-	if err := os.MkdirAll(parent, 0o700); err != nil {
+	if err := durable.MkdirAll(parent, 0o700); err != nil {
 		return "", "", err
 	}
 	name = preferred
@@ -185,6 +185,9 @@ func (c *userConfig) removeOwnFiles(name string) error {
 		if filepath.Dir(other.Policy) == dir || filepath.Dir(other.Service) == dir {
 			return nil
 		}
+	}
+	if err := durable.RefuseRoot(dir); err != nil {
+		return err
 	}
 	return os.RemoveAll(dir)
 }

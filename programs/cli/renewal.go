@@ -190,7 +190,7 @@ func recordSeen(file string, p *tlog.Policy) error {
 	if err == nil && old.Set != nil && old.Covers(p.Origin) && old.Set.Number > p.Set.Number {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
 	return durable.WriteFile(file, p.Format(), 0o644)

@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"os/user"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -22,8 +21,8 @@ import (
 // allowsRoot is the annotation that AllowRoot sets.
 const allowsRoot = "allows-root"
 
-// AllowRoot lets root run cmd with a --config in another user's directory. It is for a daemon that has no folder, and
-// for a command that makes its changes through [AsOwner].
+// AllowRoot lets root run cmd with a --config in another user's directory. It is for a command that makes its
+// changes through [AsOwner].
 func AllowRoot(cmd *cobra.Command) {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
@@ -37,7 +36,11 @@ func refuseRootByConfig(cmd *cobra.Command) error {
 	if config == "" || cmd.Annotations[allowsRoot] != "" {
 		return nil
 	}
-	return RefuseRoot(cmd, filepath.Dir(config))
+	path, info := durable.OtherOwner(config) // The file itself may be a link.
+	if info != nil {
+		return refusalOfRoot(cmd, path, info)
+	}
+	return RefuseRoot(cmd, durable.Dir(config))
 }
 
 // refuseRootByOutput applies the rule to the flags that name an output, before the command has done anything. Package
@@ -87,8 +90,11 @@ func refusalOfRoot(cmd *cobra.Command, path string, info fs.FileInfo) error {
 // the directory itself, one above it, a link on the way, or a folder's state, state/node or offline. The directory need
 // not exist. The FileInfo is nil if there is no such path.
 func OtherOwner(dir string) (string, fs.FileInfo) {
+	if dir == "" {
+		dir = "."
+	}
 	for _, part := range []string{".", "state", "state/node", "offline"} {
-		path, info := durable.OtherOwner(filepath.Join(dir, part))
+		path, info := durable.OtherOwner(dir + "/" + part) // filepath.Join would drop "link/..".
 		if info != nil {
 			return path, info
 		}

@@ -127,9 +127,17 @@ func (f *File) Watch(g *Gate) {
 
 // CheckFiles checks the nodes' URLs, the trust policy and the TLS certificate.
 func (f *File) CheckFiles() error {
+	if err := f.CheckOutputs(); err != nil {
+		return err
+	}
 	return errors.Join(f.Settings.CheckFiles(),
 		trustpolicy.Check(f.Path(f.Policy), filepath.Join(f.Path(f.State), trustpolicy.CopyName), f.Nodes, false,
 			time.Now))
+}
+
+// CheckOutputs returns an error if the gate runs as root, and would write in another user's directory.
+func (f *File) CheckOutputs() error {
+	return f.RefuseRoot(f.State, filepath.Join(f.State, "records"))
 }
 
 // checkSides checks the addresses of the inbound and the outbound side, and copies them to Config.

@@ -24,6 +24,7 @@ import (
 	"modernc.org/sqlite"
 
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/internal/durable"
 )
 
 // sqliteReaders is the number of reads that can run at once in an SQLite database, beside one transaction.
@@ -69,6 +70,9 @@ func IsPostgres(source string) bool {
 }
 
 func openSQLite(path string) (*store.DB, error) {
+	if err := durable.RefuseRoot(path); err != nil {
+		return nil, err
+	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err

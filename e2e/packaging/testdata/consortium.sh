@@ -40,11 +40,12 @@ cat >/etc/quorate/gateway.json <<END
  "operator": "op-one", "rules": [{"vendors": ["new-cells"]}],
  "forward_auth": {"listen": "unix:/run/quorate-gateway/auth.sock", "format": "rfc9440"},
  "files": {"cas": [{"chain": "op-one-chain.pem", "service": "http://ca.op-one.example:442"}],
-  "bundle": "trust/ca.pem", "crls": "trust/crls.pem"}}
+  "bundle": "/var/lib/quorate-gateway/ca.pem", "crls": "/var/lib/quorate-gateway/crls.pem"}}
 END
 systemctl enable --now quorate-gateway
 eventually curl -fsS http://127.0.0.1:9003/readyz
-eventually runuser -u www-data -- grep -q 'BEGIN X509 CRL' /etc/quorate/trust/crls.pem
+eventually runuser -u www-data -- grep -q 'BEGIN X509 CRL' /var/lib/quorate-gateway/crls.pem
+runuser -u quorate-gateway -- test ! -w /etc/quorate/trust
 device=new-cells/dev1/cert.pem
 answers() {
 	[ "$(runuser -u www-data -- curl -s -o /dev/null -w '%{http_code}' --unix-socket /run/quorate-gateway/auth.sock \
@@ -57,9 +58,10 @@ eventually answers 403
 # With the override, the gateway can write its files as root, and reload another unit.
 systemd-run --unit reloaded --remain-after-exit --property 'ExecReload=/bin/touch /run/reloaded' true
 override quorate-gateway </mnt/guides/gateway-override
-jq '.files.reload = ["systemctl", "reload", "reloaded"]' /etc/quorate/gateway.json >edited
+cp /etc/quorate/gateway.json unprivileged
+jq '.files += {bundle: "trust/ca.pem", crls: "trust/crls.pem", reload: ["systemctl", "reload", "reloaded"]}' \
+	unprivileged >edited
 cp edited /etc/quorate/gateway.json
-rm /etc/quorate/trust/*
 systemctl restart quorate-gateway
 eventually test -e /run/reloaded -a -s /etc/quorate/trust/crls.pem
 
@@ -104,7 +106,7 @@ stays_down() {
 	has "$1" ExecMainStatus 2
 }
 rm /etc/systemd/system/quorate-gateway.service.d/override.conf /etc/quorate/trust/*
-jq 'del(.files.reload)' edited >/etc/quorate/gateway.json
+cp unprivileged /etc/quorate/gateway.json
 systemctl daemon-reload
 systemctl restart quorate-gateway
 while read -r unit port config data; do

@@ -11,7 +11,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -215,7 +215,7 @@ expired. If the file does not exist, the command writes the root's first CRL.`,
 		"with --revoke-ca: ca-compromise, superseded or cessation-of-operation")
 	valid := cmd.Flags().Duration("valid", authority.RootCRLValidity, "how long the CRL is valid")
 	return offlineCommand(cli.YesFlag(cmd), false, func(root *offlineRoot, args []string) ([]outFile, error) {
-		if err := cli.RefuseRoot(cmd, filepath.Dir(args[0])); err != nil {
+		if err := cli.RefuseRoot(cmd, durable.Dir(args[0])); err != nil {
 			return nil, err
 		}
 		crlReason, err := input.Named("reason", *why, map[string]int{
@@ -282,7 +282,7 @@ so before it needs the key. With --force it then creates only the new root, whic
 	cli.Require(cmd, "name")
 	return offlineCommand(cmd, true, func(old *offlineRoot, args []string) ([]outFile, error) {
 		prefix := args[0]
-		if err := cli.RefuseRoot(cmd, filepath.Dir(prefix)); err != nil {
+		if err := cli.RefuseRoot(cmd, durable.Dir(prefix)); err != nil {
 			return nil, err
 		}
 		if _, err := os.Stat(prefix + ".pem"); err == nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -348,9 +347,12 @@ func (s *submission) check(it client.Item) error {
 		return err
 	}
 	s.secondOpinion(it)
-	dir := filepath.Dir(s.receipts(it))
+	dir := durable.Dir(s.receipts(it))
 	if s.dryRun || s.written[dir] {
 		return nil
+	}
+	if err := durable.RefuseRoot(dir); err != nil {
+		return input.Usage(fmt.Errorf("receipts cannot be written: %w", err))
 	}
 	f, err := os.CreateTemp(dir, ".receipt-*")
 	if err != nil {

@@ -26,7 +26,6 @@ The command prints "ready" once the view is fresh and the files are written. It 
 and uses the stored view until that is older than max_age. It logs each refusal to standard error.`,
 		Example: "  quorate gateway --config /etc/quorate/gateway.json",
 	}
-	cli.AllowRoot(cmd)
 	cli.RunDaemon(cmd, gateway.ReadConfig, runGateway)
 	return cmd
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -67,7 +67,7 @@ quorate policy fetch.`,
 	cmd.Flags().StringVar(&members, "member-sets", "",
 		"also write the member sets since the old policy to this file, for offline verifiers")
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, _ []string) (*shownPolicy, error) {
-		if err := cli.RefuseRoot(cmd, filepath.Dir(cmp.Or(*out, r.Policy))); err != nil {
+		if err := cli.RefuseRoot(cmd, durable.Dir(cmp.Or(*out, r.Policy))); err != nil {
 			return nil, err
 		}
 		old, err := input.ReadPolicy(r.Policy) // the file itself, even if the client is for another channel
@@ -306,7 +306,7 @@ replacement of a post-quantum policy is always post-quantum.`,
 	cmd.Flags().StringVar(&out, "out", "", "trust policy file to write")
 	cmd.Flags().DurationVar(&valid, "valid", ledger.PolicyLifetime, "how long the new file is valid")
 	return cli.Command(cli.Require(cmd, "node", "out"), func(cmd *cobra.Command, _ []string) (*shownPolicy, error) {
-		if err := cli.RefuseRoot(cmd, filepath.Dir(out)); err != nil {
+		if err := cli.RefuseRoot(cmd, durable.Dir(out)); err != nil {
 			return nil, err
 		}
 		fingerprint, by, err := trustpolicy.ExpectedFingerprint("", confirmed)

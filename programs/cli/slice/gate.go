@@ -27,12 +27,14 @@ addresses when it accepts connections. It reads its certificate, its key and "pa
 docs/guides/operator/slicing.md has an example of the configuration.`,
 		Example: "  quorate slice gate --config /etc/quorate/slice-gate.json",
 	}
-	cli.AllowRoot(cmd)
 	cli.RunDaemon(cmd, gate.ReadConfig, runGate)
 	return cmd
 }
 
 func runGate(cmd *cobra.Command, file *gate.File) error {
+	if err := file.CheckOutputs(); err != nil {
+		return err
+	}
 	d, err := daemon.New(file.Settings, daemon.Options{Log: file.Logger(cmd.ErrOrStderr())})
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -35,6 +36,8 @@ func TestRootWritesNothingInAUsersDirectory(t *testing.T) {
 		"key new",
 		"contract new",
 		"demo --dir",
+		"gateway --config",
+		"slice gate --config",
 	} {
 		args := append(strings.Fields(command), l.path("theirs/ours/new/output.star"))
 		l.run(cli.ExitUsage, "theirs belongs to .*root changes nothing", args...)
@@ -42,6 +45,8 @@ func TestRootWritesNothingInAUsersDirectory(t *testing.T) {
 	}
 	file := l.path("theirs/ours/file")
 	for name, err := range map[string]error{
+		"MkdirAll":          durable.MkdirAll(file, 0o700),
+		"RemoveCopy":        trustpolicy.RemoveCopy(file),
 		"WriteNamed":        input.WriteNamed(file, nil),
 		"WritePrivate":      input.WritePrivate(file, nil),
 		"WriteFile":         durable.WriteFile(file, nil, 0o600),
@@ -52,4 +57,46 @@ func TestRootWritesNothingInAUsersDirectory(t *testing.T) {
 		}
 	}
 	l.wantAbsent("theirs/ours/file")
+}
+
+func TestRootResolvesDotDotAsTheKernelDoes(t *testing.T) {
+	l := &soleLedger{t: t, dir: t.TempDir()}
+	testkit.Check(t, os.MkdirAll(l.path("theirs/sub"), 0o700))
+	testkit.Check(t, os.MkdirAll(l.path("ours/sub"), 0o700))
+	testkit.Check(t, os.Symlink("theirs/sub", l.path("to-theirs")))
+	testkit.Check(t, os.Symlink("ours/sub", l.path("to-ours")))
+	testkit.Check(t, os.Symlink("to-theirs/..", l.path("indirect")))
+	if err := os.Chown(l.path("theirs"), 54321, 54321); err != nil {
+		t.Skipf("the test needs root: %v", err)
+	}
+	for _, dir := range []string{"to-theirs/..", "theirs/sub/../..", "indirect", "new/../theirs", "to-ours/../theirs"} {
+		l.run(cli.ExitUsage, "theirs belongs to", "key", "new", l.dir+"/"+dir+"/k")
+	}
+	testkit.Check(t, durable.WriteFile(l.dir+"/to-ours/../file", nil, 0o600))
+}
+
+func TestRootGatewayChecksEveryOutputFirst(t *testing.T) {
+	l := &soleLedger{t: t, dir: t.TempDir()}
+	testkit.Check(t, os.Mkdir(l.path("theirs"), 0o700))
+	if err := os.Chown(l.path("theirs"), 54321, 54321); err != nil {
+		t.Skipf("the test needs root: %v", err)
+	}
+	const config = `{"nodes": ["http://127.0.0.1:1"], "policy": "policy", "state": "STATE", "monitor": "unix:MONITOR",
+		"operator": "corp", "rules": [{"vendors": ["corp"]}], "forward_auth": {"listen": "unix:AUTH", "format": "nginx"},
+		"files": {"cas": [{"chain": "chain", "service": "http://127.0.0.1:1"}],
+			"bundle": "BUNDLE", "crls": "CRLS", "ca_dir": "CAS"}}`
+	file := l.path("gateway.json")
+	for _, output := range strings.Fields("STATE MONITOR AUTH BUNDLE CRLS CAS") {
+		testkit.Check(t, os.WriteFile(file, []byte(strings.Replace(config, output, "theirs/output", 1)), 0o600))
+		l.run(cli.ExitUsage, "theirs belongs to", "gateway", "--config", file, "--check")
+		l.run(cli.ExitUsage, "theirs belongs to", "gateway", "--config", file)
+		l.wantAbsent("STATE")
+	}
+}
+
+func TestWriteFollowsNoPlantedTemporaryFile(t *testing.T) {
+	l := &soleLedger{t: t, dir: t.TempDir()}
+	testkit.Check(t, os.Symlink("victim", l.path("receipt.tmp")))
+	testkit.Check(t, durable.WriteFileUnsynced(l.path("receipt"), nil, 0o600))
+	l.wantAbsent("victim")
 }

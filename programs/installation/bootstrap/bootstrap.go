@@ -152,6 +152,9 @@ var MemberKeys = map[uint64]string{
 // member. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
 func Create(dir string, g *genesisFile, now time.Time) error {
 	tmp := dir + ".bootstrapping"
+	if err := durable.RefuseRoot(tmp); err != nil {
+		return err
+	}
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}

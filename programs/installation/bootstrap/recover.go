@@ -30,6 +30,9 @@ func InitData(dir, tmp string, genesis []byte, rejoin bool) error {
 	if err := RemoveIfEmpty(dir); err != nil {
 		return fmt.Errorf("%s cannot be created: %w", dir, err)
 	}
+	if err := durable.RefuseRoot(tmp); err != nil {
+		return err
+	}
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (m *copier) publishLots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(m.Dir, 0o755); err != nil {
+	if err := durable.MkdirAll(m.Dir, 0o755); err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
