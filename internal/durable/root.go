@@ -26,10 +26,6 @@ func OtherOwner(path string) (string, fs.FileInfo) {
 	if os.Geteuid() != 0 {
 		return "", nil
 	}
-	root := 0
-	if top, err := os.Stat("/"); err == nil {
-		root, _, _ = Owner(top) // In a user namespace, the machine's root has another id than 0.
-	}
 	// A caller may go on to use filepath.Join, which cleans the path. With ".." after a link, that leads elsewhere.
 	steps := waysTo(path)
 	if strings.Contains(path, "..") {
@@ -43,12 +39,25 @@ func OtherOwner(path string) (string, fs.FileInfo) {
 		if info.Mode()&(fs.ModeDir|fs.ModeSymlink) == 0 {
 			continue
 		}
-		uid, _, _ := Owner(info)
-		if uid != 0 && uid != root {
+		if OwnedByUser(info) {
 			return step, info
 		}
 	}
 	return "", nil
+}
+
+// OwnedByUser reports whether a file belongs to a user other than root.
+func OwnedByUser(info fs.FileInfo) bool {
+	uid, _, _ := Owner(info)
+	if uid == 0 {
+		return false
+	}
+	top, err := os.Stat("/")
+	if err != nil {
+		return true
+	}
+	root, _, _ := Owner(top) // In a user namespace, the machine's root has another id than 0.
+	return uid != root
 }
 
 // waysTo returns each path that the kernel visits to resolve a path, from the top. A component that does not exist

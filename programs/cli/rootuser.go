@@ -40,6 +40,11 @@ func refuseRootByConfig(cmd *cobra.Command) error {
 	if info != nil {
 		return refusalOfRoot(cmd, path, info)
 	}
+	// The file's owner chooses the outputs and the commands that the configuration names.
+	info, err := os.Stat(config)
+	if err == nil && os.Geteuid() == 0 && durable.OwnedByUser(info) {
+		return refusalOfRoot(cmd, config, info)
+	}
 	return RefuseRoot(cmd, durable.Dir(config))
 }
 

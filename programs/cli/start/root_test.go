@@ -92,6 +92,9 @@ func TestRootGatewayChecksEveryOutputFirst(t *testing.T) {
 		l.run(cli.ExitUsage, "theirs belongs to", "gateway", "--config", file)
 		l.wantAbsent("STATE")
 	}
+	testkit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	testkit.Check(t, os.Chown(file, 54321, 54321))
+	l.run(cli.ExitUsage, "gateway.json belongs to", "gateway", "--config", file, "--check")
 }
 
 func TestWriteFollowsNoPlantedTemporaryFile(t *testing.T) {
