@@ -208,15 +208,20 @@ func TestCensorshipShowsInACrowd(t *testing.T) {
 }
 
 // A vendor's devices fill their lane with invalid transactions at every member. The vendor's own revocation has been
-// evicted from the queue, and must still get its turn.
+// evicted from the queue, and must still get its turn. So must that of a device with a heavy key.
 func TestLanesAreSeparate(t *testing.T) {
+	wantLaneTurn(t, "acme/admins/key", "revocation")
+	wantLaneTurn(t, "acme/holder0/key", "ML-DSA revocation")
+}
+
+func wantLaneTurn(t *testing.T, victim, shape string) {
 	var made items
 	var q Queue
 	for range cycleLength {
 		q.Add(made.of("other/line/key", "work"))
 	}
-	waitFor := func(sender string, member int) Item {
-		it := made.of(sender, "revocation")
+	waitFor := func(sender, shape string, member int) Item {
+		it := made.of(sender, shape)
 		it.OldestAt = fmt.Sprint("m", member)
 		q.Add(it)
 		q.Remove(it.ID)
@@ -224,12 +229,12 @@ func TestLanesAreSeparate(t *testing.T) {
 	}
 	for member := range ledger.MaxMembers {
 		for holder := range 400 {
-			waitFor(fmt.Sprintf("acme/holder%d/key", holder), member)
+			waitFor(fmt.Sprintf("acme/holder%d/key", holder), "revocation", member)
 		}
 	}
-	revocation := waitFor("acme/admins/key", 0)
+	revocation := waitFor(victim, shape, 0)
 	check := func(it Item) (Sender, error) {
-		if it.Device {
+		if it.Device && it.ID != revocation.ID {
 			return Sender{}, ErrInvalid
 		}
 		return it.Sender, nil
@@ -243,5 +248,5 @@ func TestLanesAreSeparate(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("the revocation is in none of %d blocks", cycleLength)
+	t.Errorf("the %s of %s is in none of %d blocks", shape, victim, cycleLength)
 }
