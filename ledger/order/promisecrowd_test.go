@@ -250,3 +250,39 @@ func wantLaneTurn(t *testing.T, victim, shape string) {
 	}
 	t.Errorf("the %s of %s is in none of %d blocks", shape, victim, cycleLength)
 }
+
+// Each member urges another transaction as soon as its last one is final. However often the leader changes, all of
+// them must have had a turn after as many cycles as there are members.
+func TestUrgedTurnsOutlastLeaders(t *testing.T) {
+	const members = ledger.MaxMembers
+	for term := 1; term <= members; term++ { // the number of turns that each leader gives
+		var made items
+		queues := make([]Queue, members)
+		urgedBy := map[ledger.Hash]int{}
+		urge := func(member int) {
+			it := made.of(fmt.Sprintf("org%d/line/key", member), "work")
+			urgedBy[it.ID] = member
+			for i := range queues {
+				queues[i].Urge(fmt.Sprint("m", member), it)
+			}
+		}
+		for member := range members {
+			urge(member)
+		}
+		served := map[int]bool{}
+		for turn := range members {
+			leader := &queues[turn/term]
+			leader.blocks = urgedFirst - 1
+			block, err := leader.Take(func(it Item) (Sender, error) { return it.Sender, nil })
+			if err != nil {
+				t.Fatal(err)
+			}
+			member := urgedBy[block[0].ID]
+			served[member] = true
+			urge(member)
+		}
+		if len(served) != members {
+			t.Errorf("with %d turns for each leader, only %d of %d members got one", term, len(served), members)
+		}
+	}
+}

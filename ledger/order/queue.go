@@ -129,14 +129,18 @@ func (q *Queue) Remove(id ledger.Hash) {
 
 // Urge records the transaction with which a member has asked for another leader, in place of that member's previous
 // one. [Queue.Take] gives it a turn however many accounts are waiting, and even if it has been evicted.
+//
+// The turns follow the order in which the transactions were first urged. Every member sees that order, so a new leader
+// continues where the last one stopped. With a fixed place for each member, one could come last at every leader.
 func (q *Queue) Urge(member string, it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for i, u := range q.urged {
-		if u.member == member {
-			q.urged[i].item = it
-			return
-		}
+	i := slices.IndexFunc(q.urged, func(u urged) bool { return u.member == member })
+	if i >= 0 && q.urged[i].item.ID == it.ID {
+		return
+	}
+	if i >= 0 {
+		q.urged = slices.Delete(q.urged, i, i+1)
 	}
 	q.urged = append(q.urged, urged{member, it})
 }
