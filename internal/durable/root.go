@@ -16,12 +16,15 @@ func RefuseRoot(path string) error {
 	if info == nil {
 		return nil
 	}
+	if !OwnedByUser(info) {
+		return SharedError(foreign)
+	}
 	return fmt.Errorf("%s belongs to another user, and root changes nothing there; use a directory of root's, or run as that user",
 		foreign)
 }
 
 // OtherOwner returns a directory or a link through which another user controls a path, if this process runs as root.
-// The path need not exist. The FileInfo is nil if there is no such directory or link.
+// That user owns it or may write it. The path need not exist. The FileInfo is nil if there is no such step.
 func OtherOwner(path string) (string, fs.FileInfo) {
 	if os.Geteuid() != 0 {
 		return "", nil
@@ -39,7 +42,7 @@ func OtherOwner(path string) (string, fs.FileInfo) {
 		if info.Mode()&(fs.ModeDir|fs.ModeSymlink) == 0 {
 			continue
 		}
-		if OwnedByUser(info) {
+		if OwnedByUser(info) || Shared(step, info) {
 			return step, info
 		}
 	}
@@ -58,6 +61,30 @@ func OwnedByUser(info fs.FileInfo) bool {
 	}
 	root, _, _ := Owner(top) // In a user namespace, the machine's root has another id than 0.
 	return uid != root
+}
+
+// Shared reports whether users other than root may change a regular file of root's, or replace root's entries in a
+// directory. They cannot do so in a sticky directory, such as /tmp.
+func Shared(path string, info fs.FileInfo) bool {
+	mode := info.Mode()
+	switch {
+	case !mode.IsDir() && !mode.IsRegular():
+		return false
+	case mode.IsDir() && mode&fs.ModeSticky != 0:
+		return false
+	case mode&0o002 != 0:
+		return true
+	case mode&0o020 != 0:
+		_, gid, _ := Owner(info)
+		return gid != 0 || hasACL(path)
+	}
+	return false
+}
+
+// SharedError returns the error that refuses root a path for which [Shared] is true.
+func SharedError(path string) error {
+	return fmt.Errorf("other users can write to %s, so root does not use it; run chmod go-w on it, or use another path",
+		path)
 }
 
 // waysTo returns each path that the kernel visits to resolve a path, from the top. A component that does not exist

@@ -19,6 +19,9 @@ func AsOwner(dir string, work func() error) error {
 	if info == nil {
 		return work()
 	}
+	if !durable.OwnedByUser(info) {
+		return durable.SharedError(dir) // There is no owner to become.
+	}
 	uid, gid, _ := durable.Owner(info)
 	ownGID := os.Getegid()
 	if err := become(uid, gid); err != nil {

@@ -42,7 +42,7 @@ func refuseRootByConfig(cmd *cobra.Command) error {
 	}
 	// The file's owner chooses the outputs and the commands that the configuration names.
 	info, err := os.Stat(config)
-	if err == nil && os.Geteuid() == 0 && durable.OwnedByUser(info) {
+	if err == nil && os.Geteuid() == 0 && (durable.OwnedByUser(info) || durable.Shared(config, info)) {
 		return refusalOfRoot(cmd, config, info)
 	}
 	return RefuseRoot(cmd, durable.Dir(config))
@@ -77,6 +77,9 @@ func RefuseRoot(cmd *cobra.Command, dir string) error {
 }
 
 func refusalOfRoot(cmd *cobra.Command, path string, info fs.FileInfo) error {
+	if !durable.OwnedByUser(info) {
+		return input.Usage(durable.SharedError(path))
+	}
 	uid, _, _ := durable.Owner(info)
 	name := fmt.Sprint("#", uid)
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {

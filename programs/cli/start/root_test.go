@@ -1,6 +1,7 @@
 package start_test
 
 import (
+	"io/fs"
 	"os"
 	"strings"
 	"testing"
@@ -59,6 +60,39 @@ func TestRootWritesNothingInAUsersDirectory(t *testing.T) {
 	l.wantAbsent("theirs/ours/file")
 }
 
+func TestRootWritesNothingInASharedDirectory(t *testing.T) {
+	for _, test := range []struct {
+		mode    fs.FileMode
+		gid     int
+		refused bool
+	}{
+		{0o777, 0, true},
+		{0o770, 54321, true},
+		{0o750, 54321, false},
+		{0o770, 0, false},
+		{0o777 | fs.ModeSticky, 0, false},
+	} {
+		l := &soleLedger{t: t, dir: t.TempDir()}
+		testkit.Check(t, os.MkdirAll(l.path("shared/ours"), 0o700))
+		if err := os.Chown(l.path("shared"), 0, test.gid); err != nil {
+			t.Skipf("the test needs root: %v", err)
+		}
+		testkit.Check(t, os.Chmod(l.path("shared"), test.mode))
+		for name, err := range map[string]error{
+			"WriteFile": durable.WriteFile(l.path("shared/ours/file"), nil, 0o600),
+			"AsOwner":   cli.AsOwner(l.path("shared/ours"), func() error { return nil }),
+		} {
+			if (err != nil) != test.refused {
+				t.Errorf("mode %v and group %d: %s gives %v", test.mode, test.gid, name, err)
+			}
+		}
+		if test.refused {
+			l.run(cli.ExitUsage, "other users can write to .*shared,", "key", "new", l.path("shared/ours/key"))
+			l.wantAbsent("shared/ours/key")
+		}
+	}
+}
+
 func TestRootResolvesDotDotAsTheKernelDoes(t *testing.T) {
 	l := &soleLedger{t: t, dir: t.TempDir()}
 	testkit.Check(t, os.MkdirAll(l.path("theirs/sub"), 0o700))
@@ -93,6 +127,8 @@ func TestRootGatewayChecksEveryOutputFirst(t *testing.T) {
 		l.wantAbsent("STATE")
 	}
 	testkit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	testkit.Check(t, os.Chmod(file, 0o666))
+	l.run(cli.ExitUsage, "other users can write to .*gateway.json", "gateway", "--config", file, "--check")
 	testkit.Check(t, os.Chown(file, 54321, 54321))
 	l.run(cli.ExitUsage, "gateway.json belongs to", "gateway", "--config", file, "--check")
 }
