@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/pebbledb"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
@@ -23,7 +25,8 @@ func openIndex(fsys vfs.FS, dir string) (*index, error) {
 	if err := durable.RefuseRoot(dir); err != nil {
 		return nil, err
 	}
-	db, err := pebble.Open(dir, &pebble.Options{FS: fsys, Logger: quiet{}, FormatMajorVersion: pebble.FormatNewest})
+	options := &pebble.Options{FS: fsys, FormatMajorVersion: pebble.FormatNewest}
+	db, err := pebbledb.Open(dir, options, slog.New(slog.DiscardHandler))
 	if errors.Is(err, syscall.EAGAIN) { // Another process holds the lock.
 		return nil, errors.New("another quorate audit process is using the copy; stop it first")
 	}
@@ -32,13 +35,6 @@ func openIndex(fsys vfs.FS, dir string) (*index, error) {
 	}
 	return &index{db}, nil
 }
-
-// quiet is a Pebble logger that discards messages. Fatalf panics, because Pebble requires that it does not return.
-type quiet struct{}
-
-func (quiet) Infof(string, ...any)      {}
-func (quiet) Errorf(string, ...any)     {}
-func (quiet) Fatalf(f string, a ...any) { panic(fmt.Errorf("the copy's index failed: "+f, a...)) }
 
 // Get implements state.Store.
 func (x *index) Get(key []byte) ([]byte, error) {

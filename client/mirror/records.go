@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/pebbledb"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -188,7 +189,6 @@ func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	options := &pebble.Options{
 		CacheSize:             64 << 20,
 		MemTableSize:          16 << 20,
-		Logger:                databaseLog{log},
 		FormatMajorVersion:    pebble.FormatNewest,
 		L0CompactionThreshold: 16,
 		L0StopWritesThreshold: 40,
@@ -197,20 +197,13 @@ func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	options.TargetFileSizes[0] = 16 << 20 // A lookup then meets few tables.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
-	db, err := pebble.Open(dir, options)
+	db, err := pebbledb.Open(dir, options, log)
 	if err != nil {
 		return nil, err
 	}
 	_ = os.RemoveAll(filepath.Join(dir, exportsName)) // A crash may have left some. They only take space.
 	return db, nil
 }
-
-// databaseLog passes Pebble's messages on.
-type databaseLog struct{ log *slog.Logger }
-
-func (l databaseLog) Infof(format string, args ...any)  { l.log.Debug(fmt.Sprintf(format, args...)) }
-func (l databaseLog) Errorf(format string, args ...any) { l.log.Error(fmt.Sprintf(format, args...)) }
-func (l databaseLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 // get returns a copy of a value, or nil if the key is absent.
 func get(r pebble.Reader, key []byte) ([]byte, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/pebbledb"
 	"github.com/quorate-pki/quorate/slicing"
 )
 
@@ -90,11 +91,11 @@ func openRecords(dir string, log *slog.Logger) (*records, error) {
 	byFirstKey := *pebble.DefaultComparer
 	byFirstKey.Name = "quorate.gate"
 	byFirstKey.Split = func(k []byte) int { return min(len(k), keySize) }
-	options := &pebble.Options{Logger: databaseLog{log}, FormatMajorVersion: pebble.FormatNewest, Comparer: &byFirstKey,
+	options := &pebble.Options{FormatMajorVersion: pebble.FormatNewest, Comparer: &byFirstKey,
 		MemTableSize: memTableSize, CacheSize: cacheSize}
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
-	db, err := pebble.Open(dir, options)
+	db, err := pebbledb.Open(dir, options, log)
 	if err != nil {
 		return nil, err
 	}
@@ -108,12 +109,6 @@ func openRecords(dir string, log *slog.Logger) (*records, error) {
 	}
 	return s, nil
 }
-
-type databaseLog struct{ log *slog.Logger }
-
-func (l databaseLog) Infof(string, ...any)              {}
-func (l databaseLog) Errorf(format string, args ...any) { l.log.Error(fmt.Sprintf(format, args...)) }
-func (l databaseLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 func (s *records) usage() map[slicing.Network]uint64 {
 	s.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/pebbledb"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -52,7 +53,6 @@ func openIndex(fsys vfs.FS, dir string, log *slog.Logger) (*index, error) {
 	o := &pebble.Options{
 		Cache:                 cache,
 		FS:                    fsys,
-		Logger:                pebbleLog{log},
 		MemTableSize:          memTable,
 		FormatMajorVersion:    pebble.FormatNewest,
 		L0CompactionThreshold: youngTables,
@@ -69,56 +69,12 @@ func openIndex(fsys vfs.FS, dir string, log *slog.Logger) (*index, error) {
 	// Neighbouring publications repeat their owner, endorser and times, so compression saves a seventh of the space.
 	// Pebble leaves the other blocks uncompressed, because they are mostly hashes. OCSP reads only those.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
-	db, err := openPebble(path.Join(dir, layout.Index), o, log)
+	db, err := pebbledb.Open(path.Join(dir, layout.Index), o, log)
 	if err != nil {
 		return nil, fmt.Errorf("opening the index: %w", err)
 	}
 	return &index{db}, nil
 }
-
-// openPebble opens the database, and fails on the first background error during opening. On a full disk, pebble.Open
-// would otherwise retry forever and could not be cancelled. After such a failure, Pebble's goroutines stay blocked and
-// the index stays locked until the process exits.
-func openPebble(dir string, o *pebble.Options, log *slog.Logger) (*pebble.DB, error) {
-	type opened struct {
-		db  *pebble.DB
-		err error
-	}
-	done := make(chan opened, 1)
-	failed := make(chan error)
-	open := make(chan struct{})
-	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		log.Error("index", "msg", err)
-		select {
-		case <-open:
-		case failed <- err:
-			select {}
-		}
-	}}
-	go func() {
-		db, err := pebble.Open(dir, o)
-		done <- opened{db, err}
-	}()
-	select {
-	case x := <-done:
-		close(open)
-		return x.db, x.err
-	case err := <-failed:
-		return nil, err
-	}
-}
-
-// pebbleLog forwards Pebble's errors to the node's logger.
-type pebbleLog struct{ log *slog.Logger }
-
-// Infof discards the message.
-func (p pebbleLog) Infof(string, ...any) {}
-
-// Errorf logs the message as an error.
-func (p pebbleLog) Errorf(f string, a ...any) { p.log.Error("index", "msg", fmt.Sprintf(f, a...)) }
-
-// Fatalf panics. Pebble requires that it does not return.
-func (p pebbleLog) Fatalf(f string, a ...any) { panic(fmt.Errorf("the index failed: "+f, a...)) }
 
 // get returns a copy of a value, or nil if the key is absent.
 func get(r pebble.Reader, key []byte) ([]byte, error) {
