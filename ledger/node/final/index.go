@@ -209,8 +209,12 @@ func (s *index) commit(blocks []*commit.Pending, f *layout.Final) error {
 // merge compacts all tables into one level, so that a lookup reads only one table. A restore leaves many overlapping
 // tables, and Pebble does not compact them until there are new writes. It takes about 4 µs per certificate.
 func (s *index) merge(ctx context.Context) error {
-	if err := s.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
-		return fmt.Errorf("merging the index: %w", err)
+	// Compact covers only the levels that have tables when it begins. If Pebble's own first compaction is running then,
+	// two levels remain. The second call merges them, and otherwise has nothing to do.
+	for range 2 {
+		if err := s.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
+			return fmt.Errorf("merging the index: %w", err)
+		}
 	}
 	return nil
 }
