@@ -81,8 +81,8 @@ func TestKeyFileRoundTrip(t *testing.T) {
 
 // TestKeyFileMode checks that a key file has mode 0600 even without a umask.
 func TestKeyFileMode(t *testing.T) {
-	defer syscall.Umask(syscall.Umask(0))
 	path := filepath.Join(t.TempDir(), "key.pem")
+	defer syscall.Umask(syscall.Umask(0))
 	testkit.Check(t, ca.WriteKey(path, newKey(t, profile.Ed25519)))
 	info, err := os.Stat(path)
 	testkit.Check(t, err)

@@ -51,7 +51,10 @@ func TestSecondWriterOnAnotherInstanceIsRefused(t *testing.T) {
 	<-checked
 	second := write(fast, "lost")
 	testkit.Eventually(t, "the second request to wait or to end", func() (waits bool) {
-		testkit.Check(t, db.QueryRow(`SELECT count(*) > 0 FROM pg_locks WHERE NOT granted`).Scan(&waits))
+		// A request that waits has asked for the lock, and has not got it.
+		testkit.Check(t, db.QueryRow(`SELECT count(*) > 0 FROM pg_stat_activity
+			WHERE query LIKE 'SELECT pg_try_advisory%' AND state = 'idle in transaction'
+			AND pid NOT IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')`).Scan(&waits))
 		return waits || len(second) > 0
 	})
 	close(proceed)
