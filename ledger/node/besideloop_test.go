@@ -158,9 +158,9 @@ func TestRevocationDoesNotWaitForTheLoop(t *testing.T) {
 	leader := newPausedLeader()
 	n, clock, _ := startWatched(t, c, nil, func(cfg *node.Config) { cfg.WithOrders(leader.orders) })
 	_, revocation := publishToRevoke(t, n, c, clock)
+	leader.arm()
 	busy := make(chan struct{})
 	n.Hang(busy)
-	leader.once.Store(true)
 	decided := make(chan error, 1)
 	go func() {
 		_, err := n.Submit(t.Context(), revocation)

@@ -2,7 +2,7 @@ package node_test
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,7 +18,8 @@ import (
 // pausedLeader pauses once before it assembles a block, so that transactions collect in the pool.
 type pausedLeader struct {
 	order.App
-	once    atomic.Bool
+	mu      sync.Mutex // Assemble holds it.
+	armed   bool
 	reached chan struct{}
 	release chan struct{}
 }
@@ -32,10 +33,21 @@ func (s *pausedLeader) orders(a order.App) order.App {
 	return s
 }
 
+// arm makes the next call of Assemble pause. It waits for a call that is running, for example because the node has sent
+// an earlier transaction twice. That call would take the test's transaction without a pause.
+func (s *pausedLeader) arm() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.armed = true
+}
+
 func (s *pausedLeader) Assemble(
 	ctx context.Context, prev order.Ref, view uint64, txs order.Source,
 ) ([]byte, order.Ref, error) {
-	if s.once.CompareAndSwap(true, false) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.armed {
+		s.armed = false
 		close(s.reached)
 		<-s.release
 	}
@@ -74,7 +86,7 @@ func TestRightsLostInABlock(t *testing.T) {
 		return c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce},
 			[][]byte{ledgertest.Publish(c.Device(serial, "acme-cells.example", 0))}, "acme-cells/line")
 	}
-	s.once.Store(true)
+	s.arm()
 	first := make(chan error, 1)
 	go func() {
 		_, err := n.Submit(t.Context(), publication(1, "ACME-1"))
