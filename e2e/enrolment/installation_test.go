@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -345,7 +346,9 @@ func TestRestoreGrownLedger(t *testing.T) {
 	corp.kill()
 
 	// The guide's command for such a backup leaves a node that recovers from its peers, although the peer is silent.
-	s.run(`rm -r corp; `+blocksOf(t, "backups.md", "Restore")[3]+
+	blocks := blocksOf(t, "backups.md", "Restore")
+	withPeer := slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, "--peer") })
+	s.run(`rm -r corp; `+blocks[withPeer]+
 		`test -e corp/state/node/data/rejoin; jq -r .node.peers.partner corp/quorate.json; rm -r corp`,
 		`none is lost`, `node.partner.example:8441`)
 
