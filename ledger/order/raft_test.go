@@ -210,16 +210,17 @@ type raftCluster struct {
 	sealed        uint64                     // RaftConfig.Sealed for members that start
 	requested     atomic.Bool                // RaftConfig.Requested
 	heartbeat     time.Duration              // RaftConfig.Heartbeat for members that start
+	blockTime     time.Duration              // how long a block may take before its transaction is sent again
 	commitTimeout time.Duration              // the library's commit timeout; 0 selects the default
 	sets          atomic.Pointer[[][]string] // the final member sets; nil means only the first
 }
 
 func newRaftCluster(t *testing.T, entries uint64) *raftCluster {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	c := &raftCluster{
-		heartbeat: heartbeat, t: t, ctx: ctx, net: &network{ports: map[string]*port{}},
+		heartbeat: heartbeat, blockTime: heartbeat, t: t, ctx: ctx, net: &network{ports: map[string]*port{}},
 		names: []string{"ca-a", "ca-b", "ca-c"}, entries: entries, dirs: map[string]string{},
 		apps: map[string]*faultyApp{}, engines: map[string]*order.Raft{},
 	}
@@ -277,7 +278,7 @@ func (c *raftCluster) start(names ...string) {
 			Now:       func() ([]string, int) { sets := c.known(); return sets[len(sets)-1], 2 },
 			Log:       slog.New(slog.DiscardHandler),
 			Heartbeat: c.heartbeat,
-			Stuck:     5 * heartbeat,
+			Stuck:     5 * c.blockTime,
 			Snapshot:  c.entries,
 			Sealed:    c.sealed,
 			Requested: c.requested.Load,
@@ -362,7 +363,7 @@ func (c *raftCluster) orderTx(raw order.Item, id ledger.Hash, at string, among [
 	c.t.Helper()
 	seen := func() bool {
 		for _, n := range among {
-			ctx, cancel := context.WithTimeout(c.ctx, heartbeat)
+			ctx, cancel := context.WithTimeout(c.ctx, c.blockTime)
 			err := c.apps[n].Wait(ctx, ordertest.Seen(id))
 			cancel()
 			if err != nil {

@@ -87,7 +87,11 @@ func TestRaftCompactsEntriesWithoutBlocks(t *testing.T) {
 func TestRaftCompactsByBytes(t *testing.T) {
 	testtier.Soak(t)
 	c := newRaftCluster(t, 1<<20)
+	// Large blocks are slow under the race detector. Each copy that is sent again would add bytes to the log.
+	c.heartbeat = time.Second
+	c.blockTime = 10 * time.Second
 	c.start(c.names...)
+	c.leader()
 	bodies := slices.Repeat([][]byte{make([]byte, 8<<10)}, 56)
 	var end []uint64 // for each interval, an index shortly after its end
 	for size := 0; size < 9*order.SnapshotBytes/2; c.nonce++ {
