@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
@@ -44,7 +43,8 @@ func TestPCSC(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer daemon.Wait()
-	defer daemon.Process.Signal(syscall.SIGINT)
+	// On a busy machine, pcscd 1.9.9 may not act on SIGINT until its next client connects.
+	defer daemon.Process.Kill()
 	t.Setenv("PCSCLITE_CSOCK_NAME", socket)
 
 	const name = "pcsc:Quorate test 00 00"
