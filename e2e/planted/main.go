@@ -124,7 +124,7 @@ func (b *bug) try(root string) (string, error) {
 	}
 	timeout := "3m"
 	if strings.HasPrefix(b.pkg, "e2e/") {
-		timeout = "15m" // A script may have to compile a program, which takes minutes with a cold cache.
+		timeout = "60m" // A search may need all of its histories, so it gets as long as in its own part of the soak.
 	}
 	cmd := exec.Command("go", "test", "-tags=e2e", "-vet=off", "-short", "-count=1", "-timeout", timeout, "-json",
 		"-run", b.run, "./"+b.pkg)

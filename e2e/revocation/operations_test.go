@@ -471,14 +471,22 @@ func (w *world) bulkRevoked(s source, from uint64, by party) string {
 	return "see above"
 }
 
+// smallBatch returns the batch of a certificate, and reports whether the certificate is alone in one.
+func (w *world) smallBatch(c *certificate) (source, bool) {
+	if lot := w.lots[c.device]; lot != nil && slices.Contains(lot.items, c) {
+		return source{}, false
+	}
+	return c.source("batch")
+}
+
 // revokeSmallBatch revokes a batch that has only one certificate, so that the device's others survive.
 func revokeSmallBatch(w *world, d *device) string {
 	if len(d.identities) == 0 {
 		return ""
 	}
 	c := pick(w, d.identities...)
-	batch, ok := c.source("batch")
-	if !ok || w.lots[d] != nil && slices.Contains(w.lots[d].items, c) {
+	batch, ok := w.smallBatch(c)
+	if !ok {
 		return ""
 	}
 	// Prefer a certificate that decides the status of a device in service.
@@ -488,6 +496,42 @@ func revokeSmallBatch(w *world, d *device) string {
 		return ""
 	}
 	return w.bulkRevoke(vendor, ledger.ScopeBatch, batch, c.index)
+}
+
+// overrule lets a quorum end the independence of a device that stays good through a newer certificate. Everybody then
+// attacks the device, which must still follow its vendor afterwards. Single steps seldom fall into this order.
+func overrule(w *world, d *device) string {
+	if w.services == nil || !d.valid() {
+		return ""
+	}
+	if d.holder != vendor && (d.activation == none || d.activation == revoked) {
+		w.take(step{name: "publish", try: publish}, d)
+		w.take(step{name: "activate", try: activate}, d)
+	}
+	if !d.independent || d.activation != good {
+		return ""
+	}
+	for _, c := range d.identities {
+		batch, ok := w.smallBatch(c)
+		if !ok || c.index > d.activated {
+			continue
+		}
+		if !w.take(step{name: "publish", try: publish}, d) {
+			return ""
+		}
+		b := ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: []byte(batch.id), From: c.index}
+		b.Reason = ledger.Cessation
+		if w.operate(ledger.OpBulkRevocation, b, w.Governors(w.t)...) == 0 {
+			return ""
+		}
+		what := w.bulkRevoked(batch, c.index, quorum)
+		for _, attack := range slices.Repeat(attacks(), 2) {
+			w.take(attack, d)
+		}
+		suspendForAMoment(w, d)
+		return what
+	}
+	return ""
 }
 
 func revokeCA(w *world, d *device) string {

@@ -69,6 +69,7 @@ func allSteps() []step {
 		{"change the activation", 5, changeActivation},
 		{"change an operator certificate", 6, changeIssued},
 		{"revoke a small batch", 14, revokeSmallBatch},
+		{"overrule an independent activation", 3, overrule},
 		{"report a leaked key", 2, reportLeak},
 		{"cert revoke FILE", 1, certRevokeFile},
 		{"cert revoke OWNER/SERIAL", 1, certRevokeDevice},
