@@ -164,7 +164,7 @@ func TestCrashEverywhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The hook holds up each write for three recoveries, so the leader may take its disk for hung and begin a new term.
-	err = nodetest.Run(t.Context(), resending{n}, workload(c), func(a nodetest.Acked, h ledger.Head) {
+	err = nodetest.Run(t.Context(), nodetest.Resending{Ledger: n}, workload(c), func(a nodetest.Acked, h ledger.Head) {
 		mu.Lock()
 		defer mu.Unlock()
 		o.Acked = append(o.Acked, a)
@@ -176,18 +176,6 @@ func TestCrashEverywhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("%d steps, %d crashes", hook.Steps(), checked)
-}
-
-// resending sends a submission again while the member is busy, as a client does.
-type resending struct{ nodetest.Ledger }
-
-func (r resending) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
-	for again := time.Tick(100 * time.Millisecond); ; <-again {
-		result, err := r.Ledger.Submit(ctx, submission)
-		if ctx.Err() != nil || !errors.Is(err, ledger.ErrBusy) {
-			return result, err
-		}
-	}
 }
 
 // checkRecovery opens a node after a crash, and checks it against the oracle and with fsck.
