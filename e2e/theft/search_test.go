@@ -92,6 +92,7 @@ func kinds() []string {
 // second of several.
 func (w *world) history(p *page, seed uint64) {
 	kind := kinds()[seed%uint64(len(kinds()))]
+	turn := seed / uint64(len(kinds()))
 	several := []string{kind}
 	for _, other := range kinds() {
 		if other != kind && w.rng.IntN(3) == 0 {
@@ -99,7 +100,7 @@ func (w *world) history(p *page, seed uint64) {
 		}
 	}
 	w.work()
-	for _, stolen := range [][]string{{kind}, several} {
+	for round, stolen := range [][]string{{kind}, several} {
 		if w.rng.IntN(2) == 0 {
 			w.checkRotation(kind)
 		}
@@ -111,7 +112,10 @@ func (w *world) history(p *page, seed uint64) {
 		}
 		w.thief.act(w.rng.IntN(200))
 		if len(stolen) == 1 {
-			w.thief.exhaust(kind, seed/uint64(len(kinds())))
+			w.thief.exhaust(kind, turn)
+		}
+		if round > 0 && kind == adminKeys && turn%2 == 0 {
+			w.checkForestalledVote()
 		}
 		w.evict(p)
 		w.note("the owner works again")
@@ -124,6 +128,17 @@ func (w *world) history(p *page, seed uint64) {
 		w.thief = nil
 	}
 	w.checkSanctions()
+}
+
+// checkForestalledVote checks that the members can revoke an organisation for a second time, although the thief has
+// just done so and has left them nothing to change. Random moves meet this case too rarely for the gate's sample.
+func (w *world) checkForestalledVote() {
+	w.note("the thief revokes the organisation, and then the members do")
+	revocation := w.bulkRevoke(ledger.ScopeOrganisation, owner, beyondTheLog)
+	for _, admins := range w.thief.keys[adminKeys] {
+		w.thief.do(admins, revocation)
+	}
+	w.vote(0, revocation)
 }
 
 // work uses each of the owner's keys.
