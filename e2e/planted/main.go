@@ -127,7 +127,7 @@ func (b *bug) try(root string) (string, error) {
 		timeout = "60m" // A search may need all of its histories, so it gets as long as in its own part of the soak.
 	}
 	cmd := exec.Command("go", "test", "-tags=e2e", "-vet=off", "-short", "-count=1", "-timeout", timeout, "-json",
-		"-run", b.run, "./"+b.pkg)
+		"-failfast", "-run", b.run, "./"+b.pkg)
 	// Flags from "go env -w" must stay, or every dependency would be compiled again.
 	flags, err := exec.Command("go", "env", "GOFLAGS").Output()
 	if err != nil {
