@@ -21,6 +21,9 @@ func Snapshot(r *Raft) error { return r.life.library().Snapshot().Error() }
 // SnapshotBytes is the size of the entries that cause a snapshot.
 const SnapshotBytes = snapshotBytes
 
+// MaxMessage is the size in bytes of the longest request that an engine reads.
+const MaxMessage = maxMessage
+
 // Applied returns the index of the newest entry that an engine has delivered.
 func Applied(r *Raft) uint64 { return r.life.library().AppliedIndex() }
 

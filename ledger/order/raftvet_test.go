@@ -401,9 +401,10 @@ func TestRaftOversizedResponse(t *testing.T) {
 
 // TestRaftLongMessage checks that a member stops reading a message that is longer than any valid one.
 func TestRaftLongMessage(t *testing.T) {
-	// An AppendEntries request with one field of 4 GiB.
+	// An AppendEntries request with one field of 4 GiB. The test stops soon after the limit, because the library copies
+	// the field each time that it grows. A member without the limit would need minutes to read a few hundred MiB.
 	sent, err := newRaftCluster(t, 0).sendEndless("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff",
-		make([]byte, 1<<20), 256<<20)
+		make([]byte, 1<<20), order.MaxMessage+4<<20)
 	if err == nil || errors.Is(err, net.ErrClosed) {
 		t.Errorf("%d bytes were accepted, %v", sent, err)
 	}
