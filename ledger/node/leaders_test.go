@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -76,7 +77,10 @@ func TestCensoringLeaderIsReplaced(t *testing.T) {
 	c, on := newJunkCluster(t, 4, 200*time.Millisecond)
 	c.publish("ca-a", 1)
 	leader := c.leader()
-	on[leader].Store(true)
+	// Until a member has asked, every leader censors. Otherwise an ordinary election could make the test pass.
+	for _, flag := range on {
+		flag.Store(true)
+	}
 	honest := c.except(leader)[0]
 	removal := c.C.ProposeMembers(c.C.After(c.C.Set, ledgertest.Leaves(leader)), []ledger.MemberSignature{}, c.Now(), 1)
 	for _, raw := range [][]byte{
@@ -88,6 +92,10 @@ func TestCensoringLeaderIsReplaced(t *testing.T) {
 			return err == nil && c.health(honest).Recovery.Log == 0
 		})
 	}
+	c.until("a member asks for another leader", c.Node(honest).LeaderRequested)
+	for _, name := range c.except(leader) {
+		on[name].Store(false)
+	}
 }
 
 // TestBackdatingLeaderIsReplaced has the leader order everything, but date each block just after the last. That would
@@ -95,25 +103,64 @@ func TestCensoringLeaderIsReplaced(t *testing.T) {
 func TestBackdatingLeaderIsReplaced(t *testing.T) {
 	testtier.Slow(t)
 	on := map[string]*atomic.Bool{}
+	var asked atomic.Bool
 	c := newClusterWith(t, 4, func(c *nodetest.Cluster) {
 		for _, name := range c.Names() {
 			on[name] = new(atomic.Bool)
 		}
 		c.Patience = 2 * time.Second
-		c.Configure = func(name string, cfg *node.Config) { node.Backdate(cfg, on[name].Load) }
+		c.Configure = func(name string, cfg *node.Config) {
+			node.Backdate(cfg, on[name].Load)
+			cfg.WrapExchange = func(next http.RoundTripper) http.RoundTripper { return complaining{next, &asked} }
+		}
 	})
 	c.publish("ca-a", 1)
 	leader := c.leader()
-	on[leader].Store(true)
+	// Until a member has asked, every leader backdates. Otherwise an ordinary election could make the test pass.
+	for _, flag := range on {
+		flag.Store(true)
+	}
 	honest := c.except(leader)[0]
 	// Even backdated blocks move the time a little, so it must pass a moment that they cannot reach in this test.
 	nonce, since := uint64(0), ledger.MillisOf(c.Now().Add(8*time.Second))
-	c.until("an honest member has dated a block", func() bool {
+	submit := func() {
 		nonce++
 		raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{{0}}, honest+"/governance")
 		testkit.Must(c.Submit(c.ctx, honest, raw))
+	}
+	c.until("a member asks for another leader", func() bool {
+		submit()
+		return asked.Load()
+	})
+	for _, name := range c.except(leader) {
+		on[name].Store(false)
+	}
+	c.until("an honest member has dated a block", func() bool {
+		submit()
 		return c.Node(honest).LogTime() > since
 	})
+}
+
+// complaining notes that a member has asked for another leader without naming a transaction. Only a backdated block
+// causes such a request, whereas a busy machine can make any transaction overdue.
+type complaining struct {
+	http.RoundTripper
+	asked *atomic.Bool
+}
+
+func (c complaining) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Path == node.PathLeaderRequest {
+		body := testkit.Must(r.GetBody())
+		raw := testkit.Must(io.ReadAll(body))
+		var request ledger.LeaderRequest
+		if err := ledger.Decode(raw, &request); err != nil {
+			return nil, err
+		}
+		if len(request.Transaction) == 0 {
+			c.asked.Store(true)
+		}
+	}
+	return c.RoundTripper.RoundTrip(r)
 }
 
 // TestCatchingUpEndsNoWait has a member catch up, as a dishonest one can make it do after every block of junk.
