@@ -3,7 +3,7 @@ package main
 // silenceBugs make a daemon wait for a lost peer, or miss what a failover has changed.
 var silenceBugs = []bug{
 	{"database-never-given-up", "background work resumes after a failover", "daemon/store/servicedb/postgres.go",
-		[]edit{{"waited%looks != 0 || s.serverWorks(ctx)", "waited > 0"}}, "e2e/silence", "TestPostgreSQL/restarts"},
+		[]edit{{"waited%looks != 0 || s.serverWorks(ctx)", "waited > 0"}}, "e2e/silence", "TestLostConnection"},
 	{"slow-statement-given-up", "a statement that rightly takes long finishes", "daemon/store/servicedb/postgres.go",
 		[]edit{{"return err == nil && works", "return err == nil && !works"}}, "e2e/silence", "TestSlowWorkFinishes"},
 	{"lost-locks-stay", "the locks of a lost instance end", "daemon/store/servicedb/postgres.go",

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
@@ -32,6 +33,45 @@ func awaitSessions(t *testing.T, db *store.DB, n int, where string) {
 		testkit.Check(t, db.QueryRow(`SELECT count(*) FROM pg_stat_activity WHERE `+where).Scan(&got))
 		return got >= n
 	})
+}
+
+// TestLostConnection sends a statement without a deadline over a silent connection, as a background task may. In
+// TestPostgreSQL that is left to chance, because requests with deadlines may use up the pool's old connections first.
+func TestLostConnection(t *testing.T) {
+	testtier.Soak(t)
+	t.Parallel()
+	direct := storetest.Postgres(t)
+	for _, tt := range []struct {
+		name string
+		next fault // what a new connection meets
+	}{
+		{"the server is back", healthy},
+		{"the server refuses", restarts},
+		{"the server is silent", saysNothing},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			toDatabase, source := relayPostgreSQL(t, direct)
+			conn, err := connect(t, source).Conn(t.Context())
+			testkit.Check(t, err)
+			toDatabase.set(saysNothing)
+			toDatabase.set(tt.next)
+
+			ended := make(chan error, 1)
+			go func() {
+				defer conn.Close()
+				_, err := conn.ExecContext(t.Context(), `SELECT 1`)
+				ended <- err
+			}()
+			select {
+			case err := <-ended:
+				if err == nil {
+					t.Error("the statement succeeded over a silent connection")
+				}
+			case <-time.After(forEver):
+				t.Errorf("the statement still waits after %v", forEver)
+			}
+		})
+	}
 }
 
 // TestLostInstance loses a machine with many transactions, all of which want a lock that enrolment needs.
