@@ -41,6 +41,9 @@ func (m *Member) Occupy(ctx context.Context) error {
 	return m.loop.run(ctx, func() error { ledger.Sum(make([]byte, 1<<20)); return nil })
 }
 
+// AwaitLoop waits until the node's loop has finished what it is doing.
+func (m *Member) AwaitLoop(ctx context.Context) error { return m.loop.await(ctx) }
+
 // Hang blocks the node's loop until the channel is closed, as a hanging disk would.
 func (m *Member) Hang(until <-chan struct{}) { m.loop.work <- func() { <-until } }
 

@@ -118,6 +118,11 @@ func TestForgedCopyInBlock(t *testing.T) {
 		}
 		<-changed
 	}
+	// The node publishes a block before it answers clients. If the clock moved in between, the node would take the
+	// block for backdated, and ignore its refusals for that reason alone.
+	if err := n.AwaitLoop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	clock.Advance(time.Minute)
 	if err := <-answered; err != nil || res.Verdicts[0].Code != reason.Accepted {
 		t.Errorf("%+v, %v", res, err)
