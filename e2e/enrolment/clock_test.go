@@ -38,10 +38,13 @@ func TestClockAheadOnce(t *testing.T) {
 				testkit.Check(t, cmd.Start())
 				t.Cleanup((&process{t, cmd}).kill)
 				s.eventually(script, pattern)
-				_ = cmd.Process.Signal(os.Interrupt) // It ends by itself if its trust policy seems to have expired.
+				_ = cmd.Process.Signal(os.Interrupt) // The daemon may have ended already.
 				_ = cmd.Wait()
 			}
-			runUntil("env "+harness.NewClock(t, ahead).Env()+" "+wrong, `cat daemon.log`, `(?m)^ready|policy-expired`)
+			// Either line shows that the node has signed with the wrong clock. Ten years ahead the issuing CA has
+			// expired, so the daemon renews its trust policy but never becomes ready.
+			const signed = `(?m)^ready|renewed the trust policy from this folder's node`
+			runUntil("env "+harness.NewClock(t, ahead).Env()+" "+wrong, `cat daemon.log`, signed)
 			runUntil("quorate", `cat daemon.log`, `clock that was ahead.*run quorate node reset-clock`)
 			s.fails(`quorate node reset-clock $CONFIG --signer safe/admin.key`, `not the governance key`)
 			s.run(reset, `Kept all \d+ log entries`, `dates up to 20\d\d-.* will look fresh`, `quorate policy fetch`)
