@@ -23,6 +23,11 @@ func (p *Port) Accept() (net.Conn, error) {
 	}
 	p.metrics.connections.Inc()
 	c := &conn{Conn: raw, raw: raw, port: p}
+	var accepted net.Conn = c
+	if p.handshakes != nil {
+		c.handshake = p.handshakes.Limit(c)
+		accepted = c.handshake
+	}
 	peer := addressOf(raw.RemoteAddr().String())
 	c.occupy(peer)
 	if p.proxies.method(peer) == ProxyProtocol {
@@ -32,18 +37,35 @@ func (p *Port) Accept() (net.Conn, error) {
 	} else {
 		c.identify()
 	}
-	return c, nil
+	return accepted, nil
+}
+
+// limitHandshakes makes the TLS handshakes of each client take turns, in which they get half of one processor.
+func (p *Port) limitHandshakes() {
+	if p.limiter.limits.ClientRequests == Unlimited {
+		return
+	}
+	p.handshakes = share.NewHandshakes(share.HandshakesConfig{
+		Pause:    1,
+		Patience: headerTimeout - 2*time.Second, // The client needs some time to finish.
+		Exempt:   func(c net.Conn) bool { return connOf(c).client == nil },
+	})
 }
 
 // Protect keeps a connection of the port from being evicted in favour of strangers. Call it once the connection's peer
-// has proved that it may use the listener.
-func (p *Port) Protect(c net.Conn) { connOf(c).place.Load().Protect() }
+// has proved that it may use the listener. Until then, the reads on a port of [Daemon.Accept] take turns as a
+// handshake does.
+func (p *Port) Protect(c net.Conn) {
+	connOf(c).endHandshake()
+	connOf(c).place.Load().Protect()
+}
 
 // A conn counts against the limits of its port until it is closed.
 type conn struct {
 	net.Conn
-	raw  net.Conn // without the PROXY protocol
-	port *Port
+	raw       net.Conn // without the PROXY protocol
+	port      *Port
+	handshake *share.Handshake // wraps this conn; nil if the port does not limit handshakes
 
 	place                atomic.Pointer[share.Connection]
 	identifying, closing sync.Once
@@ -55,17 +77,38 @@ func connOf(c net.Conn) *conn {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()
 	}
+	if limited, ok := c.(*share.Handshake); ok {
+		c = limited.Conn
+	}
 	return c.(*conn)
 }
 
 // noteState records whether a connection is serving a request. It is an http.Server's ConnState.
 func noteState(c net.Conn, state http.ConnState) {
+	if state != http.StateNew {
+		connOf(c).endHandshake()
+	}
 	switch state {
 	case http.StateActive:
 		connOf(c).place.Load().Busy()
 	case http.StateIdle:
 		connOf(c).place.Load().Idle()
 	}
+}
+
+// endHandshake records that any TLS handshake has succeeded or failed, so that the connection needs no more turns.
+func (c *conn) endHandshake() {
+	if c.handshake != nil {
+		c.handshake.Done()
+	}
+}
+
+// evict makes the connection's reads and writes fail, so that its server closes it.
+func (c *conn) evict() {
+	if c.handshake != nil {
+		c.handshake.Cancel()
+	}
+	_ = c.raw.Close()
 }
 
 // occupy takes a slot in the port's pool, in the name of the client at an address.
@@ -75,7 +118,7 @@ func (c *conn) occupy(ip netip.Addr) {
 	if l.exempts(ip) || c.port.proxies.method(ip) != "" { // A proxy's connections carry the requests of many clients.
 		each = Unlimited
 	}
-	place, exceeded := l.pool.Add(share.ClientAt(ip), each, func() { _ = c.raw.Close() }) // Its server notices.
+	place, exceeded := l.pool.Add(share.ClientAt(ip), each, c.evict)
 	c.place.Store(place)
 	switch {
 	case errors.Is(exceeded, share.ErrShare):

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -55,6 +56,8 @@ type Port struct {
 	limiter *limiter
 	metrics portMetrics
 
+	handshakes *share.Handshakes // nil without TLS, or without limits for clients
+
 	server   *http.Server       // nil if Accept opened the port
 	accepted sync.WaitGroup     // the goroutines of Accept
 	requests context.Context    // the base of each request's context
@@ -72,6 +75,7 @@ func (d *Daemon) Listen(l Listener, handler http.Handler) (net.Addr, error) {
 // after the context of [Daemon.Stopping] ends.
 func (d *Daemon) Accept(l Listener, serve func(*Port, net.Conn)) (net.Addr, error) {
 	return d.add(l, func(p *Port) {
+		p.limitHandshakes()
 		p.accepted.Go(func() {
 			if !d.awaitStart() {
 				return
@@ -79,7 +83,10 @@ func (d *Daemon) Accept(l Listener, serve func(*Port, net.Conn)) (net.Addr, erro
 			for {
 				c, err := p.Accept()
 				if err == nil {
-					p.accepted.Go(func() { serve(p, c) })
+					p.accepted.Go(func() {
+						serve(p, c)
+						connOf(c).endHandshake()
+					})
 				} else if Sleep(d.stopping, 100*time.Millisecond) {
 					// The error may pass, like a lack of file descriptors.
 					d.Log.Error("cannot accept a connection", "listener", l.Name, "error", err)
@@ -166,6 +173,7 @@ func (p *Port) serve(handler http.Handler) {
 	p.server = p.NewServer(handler)
 	var l net.Listener = p
 	if p.cfg.TLS != nil {
+		p.limitHandshakes()
 		l = tls.NewListener(p, p.cfg.TLS)
 	}
 	go func() {

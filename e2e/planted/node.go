@@ -1,7 +1,15 @@
 package main
 
-// nodeBugs are the bugs planted in ledger/node.
+// nodeBugs are the bugs planted in ledger/node, and in its connections to the other members.
 var nodeBugs = []bug{
+	{"handshakes-side-by-side", "one stranger cannot queue signatures in a member's module",
+		"internal/share/handshakes.go",
+		[]edit{{"make(chan struct{}, 1)", "make(chan struct{}, 1000)"}},
+		"ledger/peer", "TestStrangerCannotOccupyTheKey"},
+	{"retry-ends-turn", "a second ClientHello cannot reach a slow key out of turn",
+		"internal/share/handshakes.go",
+		[]edit{{" && !asksForRetry(b)", ""}},
+		"internal/share", "TestNoClientHelloSkipsTheQueue"},
 	{"statement-without-quorum", "only a quorum can refuse a transaction", "ledger/state/crash.go",
 		[]edit{{"n < m.Quorum {", "n < m.Quorum-1 {"}}, "ledger/node", "TestStatementResumesHaltedMembers"},
 	{"start-before-it-is-durable", "the next log starts only after its opening is durable", "ledger/node/recovery.go",

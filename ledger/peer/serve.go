@@ -20,6 +20,7 @@ func (n *Network) Serve(l net.Listener) error {
 		return nil
 	}
 	handshakes := share.NewConnections(allHandshakes) // the connections that are not authenticated yet
+	turns := share.NewHandshakes(share.HandshakesConfig{Pause: handshakePause, Patience: handshakePatience})
 	for {
 		raw, err := l.Accept()
 		var t interface{ Temporary() bool }
@@ -44,19 +45,21 @@ func (n *Network) Serve(l net.Listener) error {
 			_ = l.Close()
 			return fmt.Errorf("accepting peers: %w", err)
 		}
-		evict := func() { _ = raw.Close() } // Its handshake fails.
+		limited := turns.Limit(raw)
+		evict := func() { _ = limited.Close() } // Its handshake fails.
 		place, exceeded := handshakes.Add(share.Client(raw.RemoteAddr().String()), maxHandshakes, evict)
 		if exceeded != nil {
 			n.refused(raw, errors.New("too many handshakes at once; closing the oldest of the client that has most"))
 		}
-		wg.Go(func() { n.receive(raw, place.Remove) })
+		wg.Go(func() { n.receive(limited, place.Remove) })
 	}
 }
 
 // receive performs the handshake and passes the connection to its protocol's listener. It calls leave after the
 // handshake, so that a member's authenticated connection is never evicted.
-func (n *Network) receive(raw net.Conn, leave func()) {
+func (n *Network) receive(raw *share.Handshake, leave func()) {
 	c, s, err := n.handshake(raw)
+	raw.Done()
 	leave()
 	if err != nil {
 		n.forget(raw)

@@ -56,6 +56,37 @@ func TestMemberConnectsDuringAFlood(t *testing.T) {
 	}
 }
 
+// TestStrangerCannotOccupyTheKey floods a member with handshakes, so many that they also evict each other. The TLS key
+// may be in the module that cosigns, where a queue of signatures would stop the member.
+func TestStrangerCannotOccupyTheKey(t *testing.T) {
+	t.Parallel()
+	c := ledgertest.Bootstrap(6, 4)
+	s := newMembers(t, c, nil, "ca-a", "ca-b")
+	a, b := s[0], s[1]
+	cfg := config(c, a.name, nil, a.logged)
+	key := &testkit.StallingKey{Signer: cfg.Key}
+	cfg.Key = key
+	a.Network = testkit.Must(peer.New(cfg))
+	defer a.Close()
+	at := a.Streams(peer.Raft)
+	a.serve()
+	key.Flood(t, a.addr, 2*peer.MaxHandshakes)
+	hello(t, b, a, peer.Raft, at)
+}
+
+// TestFailedHandshakeEndsItsTurn sends bytes that TLS rejects without an answer, from the address of a member.
+func TestFailedHandshakeEndsItsTurn(t *testing.T) {
+	s := newMembers(t, ledgertest.Bootstrap(6, 4), nil, "ca-a", "ca-b")
+	a, b := s[0], s[1]
+	at := a.Streams(peer.Raft)
+	a.serve()
+	junk := testkit.Must(net.Dial("tcp", a.addr))
+	defer junk.Close()
+	testkit.Must(junk.Write([]byte("this is not TLS")))
+	awaitClosed(t, junk)
+	hello(t, b, a, peer.Raft, at)
+}
+
 func TestHandshakeAndAcceptTimeouts(t *testing.T) {
 	testtier.Soak(t)
 	c := ledgertest.Bootstrap(7, 4)

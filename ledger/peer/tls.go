@@ -58,6 +58,8 @@ func (n *Network) serverTLS() *tls.Config {
 		ClientAuth:             tls.RequireAnyClientCert, // VerifyConnection checks its key
 		NextProtos:             n.protocols(),
 		SessionTicketsDisabled: true, // every connection must prove its key
+		// A stranger would choose P-521, which costs many times as much.
+		CurvePreferences: []tls.CurveID{tls.X25519MLKEM768, tls.X25519},
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			_, err := n.nameOf(cs)
 			return err
