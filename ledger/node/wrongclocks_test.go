@@ -29,9 +29,15 @@ import (
 func TestWrongClocks(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	seed, sizes := ledgertest.Seed(t), []int{2}
-	if testtier.Soaking() {
+	seed := ledgertest.Seed(t)
+	sizes := []int{2}
+	switch {
+	case testtier.Long():
 		sizes = []int{1, 2, 3, 4, 5, 6, 7}
+	case testtier.Soaking():
+		// Each member verifies every other member's cosignature twice a second. Under the race detector, that alone
+		// would fill the processors in the larger clusters. Four members are enough for one of them to lie.
+		sizes = []int{1, 2, 3, 4}
 	}
 	for _, n := range sizes {
 		t.Run(fmt.Sprint(n, " members"), func(t *testing.T) {
