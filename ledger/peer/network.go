@@ -49,7 +49,7 @@ const (
 	maxRefusals      = 10               // rejections logged per minute; the next logged one counts the suppressed ones
 	// How long a connection with a retired key stays open, so that the peer learns of the change.
 	retiredKeyGrace = time.Minute
-	// One client's handshakes get a twentieth of a processor. Members need few, because their connections last.
+	// The pause after a handshake, as a multiple of its work. Members need few, because their connections last.
 	handshakePause = 19
 	// How long a handshake may wait behind others of its client. A member's HTTP client stops dialling after 3 s.
 	handshakePatience = 2 * time.Second
