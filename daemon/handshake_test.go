@@ -86,13 +86,13 @@ func TestOpenConnectionsDoNotWaitForHandshakes(t *testing.T) {
 	}
 }
 
-// TestFailedHandshakeEndsItsTurn sends bytes that TLS rejects without an answer.
+// TestFailedHandshakeEndsItsTurn sends a record that TLS rejects without an answer.
 func TestFailedHandshakeEndsItsTurn(t *testing.T) {
 	addresses, _ := startTLS(t, Limits{})
 	for _, address := range addresses {
 		junk := testkit.Must(dialerFrom("127.0.0.2").Dial("tcp", address))
 		defer junk.Close()
-		testkit.Must(junk.Write([]byte("this is not TLS")))
+		testkit.Must(junk.Write([]byte{99, 3, 1, 0, 1, 0}))
 		io.Copy(io.Discard, junk)
 		wantHandshake(t, "127.0.0.2", address)
 	}

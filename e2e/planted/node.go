@@ -4,8 +4,12 @@ package main
 var nodeBugs = []bug{
 	{"handshakes-side-by-side", "one stranger cannot queue signatures in a member's module",
 		"internal/share/handshakes.go",
-		[]edit{{"make(chan struct{}, 1)", "make(chan struct{}, 1000)"}},
+		[]edit{{"case q == nil:", "case true:"}},
 		"ledger/peer", "TestStrangerCannotOccupyTheKey"},
+	{"oldest-handshake-first", "a flood of handshakes leaves a chance to other hosts behind its address",
+		"internal/share/handshakes.go",
+		[]edit{{"at := rand.N(len(*list))", "at := 0"}},
+		"internal/share", "TestFloodLeavesNeighboursAChance"},
 	{"retry-ends-turn", "a second ClientHello cannot reach a slow key out of turn",
 		"internal/share/handshakes.go",
 		[]edit{{" && !asksForRetry(b)", ""}},

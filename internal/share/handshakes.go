@@ -2,8 +2,11 @@ package share
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
+	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,12 +47,34 @@ type Handshakes struct {
 	clients map[string]*handshakeQueue
 }
 
-// A handshakeQueue holds the handshakes of one client that have the turn or wait for it.
+// A handshakeQueue holds the handshakes of one client that wait for the turn. It exists while a handshake has the turn,
+// and during the pause after it.
 type handshakeQueue struct {
 	client string
-	turn   chan struct{} // full while a handshake has the turn, and during the pause after it
-	owed   time.Duration // pauses that were too short to take; guarded by turn
-	length int           // guarded by Handshakes.mu
+	owed   time.Duration // pauses that were too short to take; only the holder of the turn uses it
+
+	// Handshakes.mu guards these lists. Closing one of the channels gives the turn to its handshake.
+	fresh  []chan struct{} // handshakes for which the server has not signed yet
+	signed []chan struct{}
+}
+
+// draw removes one waiting handshake at random, and returns nil if there is none.
+//
+// A host could exploit any fixed order to lock out the others behind its address. For example, the oldest handshake is
+// also the next to be evicted, so none would finish under overload. All fresh handshakes together have the same chance
+// as one signed handshake, so that the server finishes what it has paid for.
+func (q *handshakeQueue) draw() chan struct{} {
+	list := &q.signed
+	if len(q.fresh) > 0 && rand.N(len(q.signed)+1) == 0 {
+		list = &q.fresh
+	}
+	if len(*list) == 0 {
+		return nil
+	}
+	at := rand.N(len(*list))
+	drawn := (*list)[at]
+	*list = slices.Delete(*list, at, at+1)
+	return drawn
 }
 
 // NewHandshakes returns the queues of one listener.
@@ -62,31 +87,49 @@ func (h *Handshakes) Limit(c net.Conn) *Handshake {
 	return &Handshake{Conn: c, all: h, cancelled: make(chan struct{})}
 }
 
-func (h *Handshakes) join(client string) *handshakeQueue {
+// join adds a handshake to its client's queue. It returns a channel that is closed when the handshake has the turn.
+func (h *Handshakes) join(client string, signed bool) (*handshakeQueue, chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	granted := make(chan struct{})
 	q := h.clients[client]
-	if q == nil {
-		q = &handshakeQueue{client: client, turn: make(chan struct{}, 1)}
+	switch {
+	case q == nil:
+		q = &handshakeQueue{client: client}
 		h.clients[client] = q
+		close(granted)
+	case signed:
+		q.signed = append(q.signed, granted)
+	default:
+		q.fresh = append(q.fresh, granted)
 	}
-	q.length++
-	return q
+	return q, granted
 }
 
-func (h *Handshakes) leave(q *handshakeQueue) {
+// leave removes a handshake that has stopped waiting. If it has been drawn meanwhile, leave passes its turn on.
+func (h *Handshakes) leave(q *handshakeQueue, granted chan struct{}) {
+	leaving := func(c chan struct{}) bool { return c == granted }
+	h.mu.Lock()
+	q.fresh = slices.DeleteFunc(q.fresh, leaving)
+	q.signed = slices.DeleteFunc(q.signed, leaving)
+	h.mu.Unlock()
+	select {
+	case <-granted:
+		h.passTurn(q)
+	default:
+	}
+}
+
+// passTurn lets another handshake of a queue go on.
+func (h *Handshakes) passTurn(q *handshakeQueue) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	q.length--
-	if q.length == 0 {
+	next := q.draw()
+	if next == nil {
 		delete(h.clients, q.client)
+		return
 	}
-}
-
-// passTurn lets the next handshake of a queue go on.
-func (h *Handshakes) passTurn(q *handshakeQueue) {
-	<-q.turn
-	h.leave(q)
+	close(next)
 }
 
 // A Handshake is a connection below a TLS server. It has its client's turn from the end of one read to the start of the
@@ -96,6 +139,7 @@ type Handshake struct {
 	all       *Handshakes
 	turn      atomic.Pointer[handshakeTurn] // nil between turns
 	waited    time.Duration                 // only Read uses it, and package tls reads in one goroutine at a time
+	first     firstRecord                   // only Read uses it
 	signed    atomic.Bool
 	done      atomic.Bool
 	cancel    sync.Once
@@ -108,11 +152,30 @@ type handshakeTurn struct {
 	began time.Time
 }
 
+// A firstRecord finds the end of the first TLS record of a connection (RFC 8446, section 5.1).
+type firstRecord struct {
+	header [5]byte // the type, the version and the length
+	read   int     // bytes so far, including the header
+}
+
+// completeAfter takes the next bytes of the connection, and reports whether the whole record has now arrived.
+func (r *firstRecord) completeAfter(data []byte) bool {
+	if r.read < len(r.header) {
+		copy(r.header[r.read:], data)
+	}
+	r.read += len(data)
+	return r.read >= len(r.header)+int(binary.BigEndian.Uint16(r.header[3:]))
+}
+
 // Read implements net.Conn. It returns ErrHandshakes if the turn does not come in time.
 func (c *Handshake) Read(b []byte) (int, error) {
 	c.endTurn(c.turn.Load())
 	n, err := c.Conn.Read(b)
 	if n == 0 || c.done.Load() {
+		return n, err
+	}
+	// Package tls does no work on a part of a record. So a ClientHello that takes several reads needs only one turn.
+	if !c.first.completeAfter(b[:n]) {
 		return n, err
 	}
 	if exempt := c.all.cfg.Exempt; exempt != nil && exempt(c.Conn) {
@@ -128,18 +191,18 @@ func (c *Handshake) Read(b []byte) (int, error) {
 }
 
 func (c *Handshake) awaitTurn() error {
-	q := c.all.join(Client(c.RemoteAddr().String()))
+	q, granted := c.all.join(Client(c.RemoteAddr().String()), c.signed.Load())
 	arrived := time.Now()
 	select {
-	case q.turn <- struct{}{}:
+	case <-granted:
 		c.waited += time.Since(arrived)
 		c.turn.Store(&handshakeTurn{queue: q, began: time.Now()})
 		return nil
 	case <-time.After(c.all.cfg.Patience - c.waited):
-		c.all.leave(q)
+		c.all.leave(q, granted)
 		return ErrHandshakes
 	case <-c.cancelled:
-		c.all.leave(q)
+		c.all.leave(q, granted)
 		return net.ErrClosed
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -134,16 +135,17 @@ func TestNoClientHelloSkipsTheQueue(t *testing.T) {
 func TestHandshakeStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHandshakes(HandshakesConfig{Patience: time.Minute})
-		open := func() *Handshake { return h.Limit(replayConn{in: rand.Reader}) }
+		record := []byte{22, 3, 1, 0, 1, 1}
+		open := func() *Handshake { return h.Limit(replayConn{in: bytes.NewReader(record)}) }
 		read := func(c *Handshake, what string, want error) {
 			t.Helper()
-			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, want) {
+			if _, err := c.Read(make([]byte, len(record))); !errors.Is(err, want) {
 				t.Errorf("%s: got %v, want %v", what, err, want)
 			}
 		}
 		silence, end := io.Pipe()
 		defer end.Close()
-		go io.Copy(io.Discard, h.Limit(replayConn{in: io.MultiReader(inPieces([]byte{22}, 1), silence)}))
+		go io.Copy(io.Discard, h.Limit(replayConn{in: io.MultiReader(bytes.NewReader(record), silence)}))
 		synctest.Wait()
 		first := open()
 		read(first, "beside a connection that has fallen silent", nil)
@@ -192,5 +194,113 @@ func TestCheckOfTheClientTakesTurns(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A crowdedPort is a TLS server at which all connections come from one address. It holds 64 connections, and answers 50
+// ClientHellos each second.
+type crowdedPort struct {
+	config *tls.Config
+	turns  *Handshakes
+	pool   *Connections
+}
+
+// serve answers one request of one byte.
+func (p *crowdedPort) serve(in io.Reader, out io.Writer) {
+	c := p.turns.Limit(replayConn{in: in, out: out})
+	defer c.Done()
+	var evicted atomic.Bool
+	place, _ := p.pool.Add("192.0.2.1", 64, func() {
+		evicted.Store(true)
+		c.Cancel()
+	})
+	defer place.Remove()
+	secure := tls.Server(c, p.config)
+	if _, err := secure.Read(make([]byte, 1)); err != nil || evicted.Load() {
+		return
+	}
+	secure.Write([]byte("!"))
+}
+
+// answers reports whether a real client gets an answer. Its ClientHello takes several reads, like one with ML-KEM.
+func (p *crowdedPort) answers() bool {
+	near, far := net.Pipe()
+	defer near.Close()
+	go func() {
+		defer far.Close()
+		p.serve(far, far)
+	}()
+	client := tls.Client(near, &tls.Config{
+		InsecureSkipVerify: true,
+		CurvePreferences:   []tls.CurveID{tls.CurveP256},
+		NextProtos:         slices.Repeat([]string{"padding"}, 160),
+	})
+	if _, err := client.Write([]byte("?")); err != nil {
+		return false
+	}
+	_, err := client.Read(make([]byte, 1))
+	return err == nil
+}
+
+// TestFloodLeavesNeighboursAChance searches for a flood that locks out another host behind the same address. It varies
+// the flood's rhythm. A flood of twice the port's capacity should leave nearly half of all attempts, and one that waits
+// for its answers nearly all. The bounds are much lower, so that bad luck cannot fail the test.
+func TestFloodLeavesNeighboursAChance(t *testing.T) {
+	const attempts = 200
+	sent := recordClient(t, tls.VersionTLS13, tls.CurveP256)
+	for _, flood := range []struct {
+		connections int
+		every       time.Duration // zero if each connection follows the end of another
+		want        int
+	}{
+		{1, 10 * time.Millisecond, 30},
+		{10, 100 * time.Millisecond, 30},
+		{100, time.Second, 30},
+		{4, 0, 190},
+		{32, 0, 190},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			config, _ := slowServer(10 * time.Millisecond)
+			port := &crowdedPort{
+				config: config,
+				turns:  NewHandshakes(HandshakesConfig{Pause: 1, Patience: 8 * time.Second}),
+				pool:   NewConnections(-1),
+			}
+			var stopped atomic.Bool
+			for range flood.connections {
+				go func() {
+					for !stopped.Load() {
+						if flood.every == 0 {
+							port.serve(bytes.NewReader(sent), io.Discard)
+							continue
+						}
+						go port.serve(bytes.NewReader(sent), io.Discard)
+						time.Sleep(flood.every)
+					}
+				}()
+			}
+			time.Sleep(2 * time.Second)
+			var answered atomic.Int64
+			var neighbours sync.WaitGroup
+			for range attempts {
+				time.Sleep(97 * time.Millisecond)
+				neighbours.Go(func() {
+					if port.answers() {
+						answered.Add(1)
+					}
+				})
+			}
+			neighbours.Wait()
+			stopped.Store(true)
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			t.Logf("%d connections every %s leave %d of %d", flood.connections, flood.every, answered.Load(), attempts)
+			if got := int(answered.Load()); got < flood.want {
+				t.Errorf("%d attempts were answered, want at least %d", got, flood.want)
+			}
+			if len(port.turns.clients) != 0 {
+				t.Error("the client's queue remains")
+			}
+		})
 	}
 }

@@ -74,7 +74,7 @@ func TestStrangerCannotOccupyTheKey(t *testing.T) {
 	hello(t, b, a, peer.Raft, at)
 }
 
-// TestFailedHandshakeEndsItsTurn sends bytes that TLS rejects without an answer, from the address of a member.
+// TestFailedHandshakeEndsItsTurn sends a record that TLS rejects without an answer, from the address of a member.
 func TestFailedHandshakeEndsItsTurn(t *testing.T) {
 	s := newMembers(t, ledgertest.Bootstrap(6, 4), nil, "ca-a", "ca-b")
 	a, b := s[0], s[1]
@@ -82,7 +82,7 @@ func TestFailedHandshakeEndsItsTurn(t *testing.T) {
 	a.serve()
 	junk := testkit.Must(net.Dial("tcp", a.addr))
 	defer junk.Close()
-	testkit.Must(junk.Write([]byte("this is not TLS")))
+	testkit.Must(junk.Write([]byte{99, 3, 1, 0, 1, 0}))
 	awaitClosed(t, junk)
 	hello(t, b, a, peer.Raft, at)
 }
