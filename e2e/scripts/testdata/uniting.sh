@@ -133,7 +133,8 @@ eventually ocsp late.pem good
 stop
 
 if [ -n "${KILLS-}" ]; then
-	for tenths in $(seq 2 600); do
+	# After three seconds the steps grow. With equal steps, a machine of half the speed would need four times as long.
+	for ((tenths = 2; tenths < 600; tenths += tenths < 30 ? 1 : tenths / 8)); do
 		timeout -s KILL $((tenths / 10)).$((tenths % 10)) $UNITE && break
 		test $? = 137
 		for file in stolen.pem shipped/BETA-000{2,3,4}.pem; do fails '' corp cert status $file; done
