@@ -61,7 +61,7 @@ var queueBugs = []bug{
 	{"members-oldest-evicted", "a full leader keeps the transaction for which a member waits",
 		"ledger/order/queue.go",
 		[]edit{{"id == f.item.ID", "id == (ledger.Hash{})"}},
-		"ledger/order", "TestPromise/4_members,_junk_that_expires_at_once"},
+		"ledger/order", "TestFullQueueKeepsAMembersOldest"},
 	{"waits-add-up", "transactions that expire in a row do not make statuses stale",
 		"ledger/order/backlog.go",
 		[]edit{{"if !goesOn &&", "if false && !goesOn &&"}},

@@ -335,6 +335,33 @@ func TestFullQueueKeepsTheOldest(t *testing.T) {
 	}
 }
 
+// TestFullQueueKeepsAMembersOldest adds a transaction behind all the others of its key, where a full queue evicts
+// first. The transaction must stay if a member measures the account's wait by it.
+func TestFullQueueKeepsAMembersOldest(t *testing.T) {
+	for _, x := range []struct {
+		oldestAt string
+		evicted  bool
+	}{
+		{"", true},
+		{"ca-b", false},
+	} {
+		var q Queue
+		var made items
+		for range 128 {
+			q.Add(made.of("acme/line/key", "work"))
+		}
+		last := made.of("acme/line/key", "work")
+		last.OldestAt = x.oldestAt
+		dropped := q.Add(last)
+		if len(dropped) != 1 {
+			t.Fatalf("oldest at %q: the queue evicts %d transactions, want 1", x.oldestAt, len(dropped))
+		}
+		if evicted := dropped[0] == last.ID; evicted != x.evicted {
+			t.Errorf("oldest at %q: evicted is %v, want %v", x.oldestAt, evicted, x.evicted)
+		}
+	}
+}
+
 // TestWaitRestartsWithItsTransaction checks that a row of transactions that expire one after another adds up to no long
 // wait, and that an expiry does not make stale statuses fresh.
 func TestWaitRestartsWithItsTransaction(t *testing.T) {
