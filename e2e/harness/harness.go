@@ -7,8 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -57,9 +55,7 @@ func Build(program, out string, tags ...string) error {
 
 // raceFlag returns the flag that gives a program the race detector if the test has it.
 func raceFlag() string {
-	info, ok := debug.ReadBuildInfo()
-	race := ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-	return fmt.Sprint("-race=", race)
+	return fmt.Sprint("-race=", testtier.Race())
 }
 
 // build compiles a program with further flags for the go command.

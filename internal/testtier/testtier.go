@@ -22,6 +22,12 @@ func Soaking() bool { return os.Getenv("QUORATE_LONG") == "1" }
 // in the soak, except for the race detector and the planted bugs, which pass -short. Otherwise a test runs a sample.
 func Long() bool { return Soaking() && !testing.Short() }
 
+// Race reports whether the test was built with the race detector.
+func Race() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
 // Soak skips the test unless the soak tests are enabled.
 func Soak(t testing.TB) {
 	t.Helper()

@@ -42,13 +42,14 @@ func (l junkLeader) Assemble(
 }
 
 // newJunkCluster returns a cluster, and for each member a flag that makes it order only junk.
-func newJunkCluster(t *testing.T, members int, heartbeat time.Duration) (*cluster, map[string]*atomic.Bool) {
+func newJunkCluster(t *testing.T, members int, heartbeat, patience time.Duration) (*cluster, map[string]*atomic.Bool) {
 	on, nonce := map[string]*atomic.Bool{}, new(atomic.Uint64)
 	return newClusterWith(t, members, func(c *nodetest.Cluster) {
 		for _, name := range c.Names() {
 			on[name] = new(atomic.Bool)
 		}
-		c.Patience, c.Heartbeat = time.Second, heartbeat
+		c.Heartbeat = heartbeat
+		c.Patience = patience
 		c.Configure = func(name string, cfg *node.Config) {
 			junk := func() []byte {
 				return c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce.Add(1)}, [][]byte{{0}}, name+"/governance")
@@ -74,7 +75,7 @@ func (c *cluster) until(what string, condition func() bool) {
 // and a proposal to remove that leader. Their clients have gone. Both must become final without a new log.
 func TestCensoringLeaderIsReplaced(t *testing.T) {
 	testtier.Slow(t)
-	c, on := newJunkCluster(t, 4, 200*time.Millisecond)
+	c, on := newJunkCluster(t, 4, nodetest.Stretch(200*time.Millisecond), nodetest.Stretch(time.Second))
 	c.publish("ca-a", 1)
 	leader := c.leader()
 	// Until a member has asked, every leader censors. Otherwise an ordinary election could make the test pass.
@@ -108,7 +109,7 @@ func TestBackdatingLeaderIsReplaced(t *testing.T) {
 		for _, name := range c.Names() {
 			on[name] = new(atomic.Bool)
 		}
-		c.Patience = 2 * time.Second
+		c.Patience = nodetest.Stretch(2 * time.Second)
 		c.Configure = func(name string, cfg *node.Config) {
 			node.Backdate(cfg, on[name].Load)
 			cfg.WrapExchange = func(next http.RoundTripper) http.RoundTripper { return complaining{next, &asked} }
@@ -183,7 +184,7 @@ func TestHaltMakesStatusesStale(t *testing.T) {
 	for _, members := range []int{2, 3, 4} {
 		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
 			// With a shorter heartbeat, no leader lasts for a whole block on a busy machine.
-			c, on := newJunkCluster(t, members, time.Second)
+			c, on := newJunkCluster(t, members, time.Second, time.Second)
 			for _, flag := range on {
 				flag.Store(true)
 			}

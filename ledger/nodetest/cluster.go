@@ -20,6 +20,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -34,7 +35,7 @@ import (
 type Cluster struct {
 	C         *ledgertest.Consortium
 	Entries   uint64        // node.Config.Entries
-	Heartbeat time.Duration // node.Config.Heartbeat; default 200 ms, which a busy machine may miss
+	Heartbeat time.Duration // node.Config.Heartbeat; default Stretch(200 ms), which a busy machine may miss
 	Patience  time.Duration // node.Config.Patience
 	// Configure changes a member's configuration before its node is opened. Optional.
 	Configure func(name string, cfg *node.Config)
@@ -50,6 +51,18 @@ type Cluster struct {
 	signed           map[string]*signings // what each member has signed, even before a wipe
 	skew             map[string]*atomic.Int64
 	dropping         atomic.Bool // see DropCosignatures
+}
+
+// Stretch returns d, or five times d under the race detector. Use it for a timer that a test sets far below a node's
+// default.
+//
+// The race detector makes a TLS handshake many times slower. A member that gets no answer in time asks again on a new
+// connection. With short timers those handshakes can use up a busy machine, so that no election ever finishes.
+func Stretch(d time.Duration) time.Duration {
+	if testtier.Race() {
+		return 5 * d
+	}
+	return d
 }
 
 // NewCluster creates a cluster of n members. It does not start them.
@@ -68,7 +81,7 @@ func NewGovernedCluster(t testing.TB, seed uint64, n int, spare ...string) *Clus
 func newCluster(t testing.TB, genesis *ledgertest.Consortium, spare []string) *Cluster {
 	t.Helper()
 	c := &Cluster{
-		Heartbeat: 200 * time.Millisecond,
+		Heartbeat: Stretch(200 * time.Millisecond),
 		C:         genesis,
 		t:         t,
 		spare:     spare,
@@ -141,7 +154,7 @@ func (c *Cluster) config(name string) node.Config {
 		Now:          c.clock(name),
 		Log:          log,
 		MLDSAKeys:    []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
-		Tick:         100 * time.Millisecond,
+		Tick:         Stretch(100 * time.Millisecond),
 		Heartbeat:    c.Heartbeat,
 		Patience:     c.Patience,
 		Entries:      c.Entries,
