@@ -29,6 +29,15 @@ func TestSimulate(t *testing.T) {
 		})
 }
 
+// TestSimulateHandoversAreHeldBackInTurn repeats a rare schedule. Every quorum needs a member that catches up late, and
+// the members then hold back five handovers, one after the other.
+func TestSimulateHandoversAreHeldBackInTurn(t *testing.T) {
+	testtier.Soak(t)
+	if err := runSchedule(1798904131, noBug, stats{}, nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // counts says how many schedules the soak runs with and without -short. The gate runs an eighth of the short number.
 type counts struct{ short, long int }
 

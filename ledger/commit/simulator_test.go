@@ -455,10 +455,7 @@ func (w *sim) heal() {
 		}
 	}
 	w.settle()
-	for range w.to - w.from { // each block may be held back once
-		w.now += commit.BackdatedDelay
-		w.tick()
-	}
+	w.outwaitBackdating()
 	if w.lossless && w.oracle.err == nil &&
 		slices.ContainsFunc(w.members, func(m *simMember) bool { return !m.finished() }) {
 		w.oracle.fail("blocks are not final without a renewal, although no message was lost")
@@ -469,6 +466,16 @@ func (w *sim) heal() {
 			return
 		}
 		w.now += 31_000
+		w.tick()
+		w.outwaitBackdating()
+	}
+}
+
+// outwaitBackdating lets the time pass for which the members may hold back blocks whose quorum is backdated. Each block
+// may be held back once. The waits do not overlap across a handover, because nobody votes above it until it is final.
+func (w *sim) outwaitBackdating() {
+	for range w.to - w.from {
+		w.now += commit.BackdatedDelay
 		w.tick()
 	}
 }
