@@ -98,9 +98,10 @@ func TestWithdrawnMemberSetIsSkipped(t *testing.T) {
 		Epoch: honest.Epoch,
 	}
 	k, err := client.New(client.Config{
-		Nodes:  []string{serveMemberSets(t, liar).URL, serveMemberSets(t, honest).URL},
-		Policy: c.Set.PolicyUntil(0, 0),
-		Now:    func() time.Time { return ledgertest.Start },
+		Nodes:    []string{serveMemberSets(t, liar).URL, serveMemberSets(t, honest).URL},
+		Patience: time.Hour,
+		Policy:   c.Set.PolicyUntil(0, 0),
+		Now:      func() time.Time { return ledgertest.Start },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -171,9 +172,10 @@ func TestUnknownUsesCurrentMembers(t *testing.T) {
 		unknown bool
 	}{{[]string{e, f}, false}, {[]string{a, e}, false}, {[]string{e, f, a}, true}} {
 		k, err := client.New(client.Config{
-			Nodes:  x.nodes,
-			Policy: c.Set.PolicyUntil(0, 0),
-			Now:    func() time.Time { return ledgertest.Start },
+			Nodes:    x.nodes,
+			Patience: time.Hour,
+			Policy:   c.Set.PolicyUntil(0, 0),
+			Now:      func() time.Time { return ledgertest.Start },
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -404,7 +404,7 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 	}))
 	defer hides.Close()
 	members, err := online.New(online.Config{
-		Nodes: []string{hides.URL, s.url}, Policy: policy, MaxAge: time.Hour, Now: s.clock.Now,
+		Nodes: []string{hides.URL, s.url}, Policy: policy, MaxAge: time.Hour, Now: s.clock.Now, Patience: time.Hour,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -412,7 +412,9 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 	if _, status, err := members.Check(t.Context(), der); err != nil || status.Status != ledger.Good {
 		t.Errorf("%+v, %v", status, err)
 	}
-	answer, err := client.New(client.Config{Nodes: []string{hides.URL, s.url}, Policy: policy, Now: s.clock.Now})
+	answer, err := client.New(client.Config{
+		Nodes: []string{hides.URL, s.url}, Policy: policy, Now: s.clock.Now, Patience: time.Hour,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

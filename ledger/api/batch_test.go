@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/problem"
@@ -131,7 +132,9 @@ func TestBatchStatusesFromDishonestNodes(t *testing.T) {
 			if _, err := single.VerifiedStatuses(t.Context(), indexes, 0); codeOf(err) != c.code {
 				t.Errorf("%v, want %s", err, c.code)
 			}
-			both, err := client.New(client.Config{Nodes: []string{liar.URL, s.server.URL}, Policy: s.c.Policy()})
+			both, err := client.New(client.Config{
+				Nodes: []string{liar.URL, s.server.URL}, Policy: s.c.Policy(), Patience: time.Hour,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}

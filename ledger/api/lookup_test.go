@@ -183,7 +183,8 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 		{"a lie alone is not enough", []string{liar}, der, "[ca-c]", false},
 		{"a lie against a proof", []string{liar, b}, der, "[ca-c]", true},
 	} {
-		cl, err := client.New(client.Config{Nodes: x.nodes, Policy: c.C.Policy()})
+		// With the default patience, a busy machine would decide which nodes are asked, and whose answers count.
+		cl, err := client.New(client.Config{Nodes: x.nodes, Policy: c.C.Policy(), Patience: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +194,7 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 		}
 	}
 	clear(asked)
-	cl, err := client.New(client.Config{Nodes: []string{a, b, d}, Policy: c.C.Policy()})
+	cl, err := client.New(client.Config{Nodes: []string{a, b, d}, Policy: c.C.Policy(), Patience: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
@@ -149,7 +150,7 @@ func (s *revokedSite) serve(as, key string, n interface {
 
 func (s *revokedSite) client(nodes ...string) *client.Client {
 	s.t.Helper()
-	cl, err := client.New(client.Config{Nodes: nodes, Policy: s.C.Policy()})
+	cl, err := client.New(client.Config{Nodes: nodes, Policy: s.C.Policy(), Patience: time.Hour})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -58,7 +58,7 @@ func TestStaleNodeIsSkipped(t *testing.T) {
 		c := func() *client.Client { // a new client for each request, so that it starts with the first node
 			c, err := client.New(client.Config{
 				Nodes: x.nodes, Policy: s.c.Set.PolicyUntil(0, ledgertest.Start.Add(24*time.Hour).Unix()),
-				Now: s.clock.Now, MaxAge: x.maxAge,
+				Now: s.clock.Now, MaxAge: x.maxAge, Patience: time.Hour,
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/problem"
@@ -79,7 +80,9 @@ func TestSnapshotUpdates(t *testing.T) {
 			s.server.Config.Handler.ServeHTTP(w, r)
 		}))
 		defer first.Close()
-		c, err := client.New(client.Config{Nodes: append([]string{first.URL}, others...), Policy: s.c.Policy()})
+		c, err := client.New(client.Config{
+			Nodes: append([]string{first.URL}, others...), Policy: s.c.Policy(), Patience: time.Hour,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
