@@ -123,7 +123,7 @@ func TestCatchUpAvoidsSlowPeer(t *testing.T) {
 				if strings.HasPrefix(r.URL.Path, "/peer/1/tile/entries/") {
 					if all.Add(1); r.URL.Host == "ca-a" {
 						slow.Add(1)
-						time.Sleep(300 * time.Millisecond)
+						time.Sleep(nodetest.Stretch(300 * time.Millisecond))
 					}
 				}
 				return way.RoundTrip(r)

@@ -72,7 +72,8 @@ func newByzantineCluster(t *testing.T, more ...func(name string, cfg *node.Confi
 		c.liars[name] = newLiar(c.C.Key(name + "/block"))
 	}
 	c.Configure = func(name string, cfg *node.Config) {
-		cfg.ContestedAfter, cfg.StuckAfter = time.Second, time.Minute
+		cfg.ContestedAfter = nodetest.Stretch(time.Second)
+		cfg.StuckAfter = time.Minute
 		for _, m := range more {
 			m(name, cfg)
 		}
