@@ -48,8 +48,23 @@ func (p *Port) limitHandshakes() {
 	p.handshakes = share.NewHandshakes(share.HandshakesConfig{
 		Pause:    1,
 		Patience: headerTimeout - 2*time.Second, // The client needs some time to finish.
-		Exempt:   func(c net.Conn) bool { return connOf(c).client == nil },
+		Queues:   p.handshakeQueues,
 	})
+}
+
+// exemptQueues is the number of handshakes of an exempt client on which a port works at once. It lets the hosts behind
+// a large NAT use several processors, and it bounds the signatures that they can put ahead of another client's.
+const exemptQueues = 16
+
+// handshakeQueues implements share.HandshakesConfig.Queues.
+func (p *Port) handshakeQueues(c net.Conn) int {
+	if connOf(c).client == nil {
+		return 0 // A proxy makes its own handshakes.
+	}
+	if p.limiter.exempts(addressOf(c.RemoteAddr().String())) {
+		return exemptQueues
+	}
+	return 1
 }
 
 // Protect keeps a connection of the port from being evicted in favour of strangers. Call it once the connection's peer
@@ -69,7 +84,7 @@ type conn struct {
 
 	place                atomic.Pointer[share.Connection]
 	identifying, closing sync.Once
-	client               *usage // nil if the connection counts against no client
+	client               *usage // nil if the connection is a proxy's, and carries the requests of many clients
 }
 
 // connOf returns the conn that a port has accepted, which may be below TLS.

@@ -37,7 +37,8 @@ type Limits struct {
 	ClientRequests int `json:"client_requests,omitempty"`
 	// ClientRate limits one client's requests per second, with bursts of ten seconds' worth. The default is 1000.
 	ClientRate int `json:"client_rate,omitempty"`
-	// Exempt lists the addresses and networks to which the three limits for one client do not apply.
+	// Exempt lists the addresses and networks to which the three limits for one client do not apply. Their work still
+	// takes turns, because one host behind an exempt NAT could otherwise occupy the processors or the TLS key.
 	Exempt []string `json:"exempt,omitempty"`
 }
 
@@ -122,11 +123,8 @@ func (l *limiter) exempts(ip netip.Addr) bool {
 	return slices.ContainsFunc(l.exempt, func(network netip.Prefix) bool { return network.Contains(ip) })
 }
 
-// usageOf returns the record of the client at an address, or nil if the client is exempt. The caller must hold l.mu.
+// usageOf returns the record of the client at an address. The caller must hold l.mu.
 func (l *limiter) usageOf(ip netip.Addr, now time.Time) *usage {
-	if l.exempts(ip) {
-		return nil
-	}
 	if ip.Is6() {
 		ip = netip.PrefixFrom(ip, share.IPv6Bits).Masked().Addr()
 	}
@@ -160,9 +158,7 @@ func (l *limiter) attribute(ip netip.Addr, now time.Time) *usage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	u := l.usageOf(ip, now)
-	if u != nil {
-		u.connections++
-	}
+	u.connections++
 	return u
 }
 
@@ -176,7 +172,7 @@ func (l *limiter) disconnect(u *usage) {
 }
 
 // awaitTurn lets the daemon's other work run before a client's request starts. It reports false at once if
-// ClientRequests requests of that client are waiting already.
+// ClientRequests requests of that client are waiting already, unless the client is exempt.
 //
 // Go divides the processors among goroutines, so a client with hundreds of busy connections would get nearly all the
 // time. A rate limit cannot prevent that on a machine that is too slow for the rate. Here a client gets clientTurns
@@ -189,10 +185,7 @@ func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	u := l.usageOf(ip, now)
-	if u == nil {
-		return true
-	}
-	if reached(u.waiting, l.limits.ClientRequests) {
+	if reached(u.waiting, l.limits.ClientRequests) && !l.exempts(ip) {
 		return false
 	}
 	u.waiting++
@@ -221,12 +214,12 @@ func (l *limiter) awaitReadTurn(u *usage) {
 
 // begin counts a request, or returns the name of the limit that refuses it. The caller passes u to end.
 func (l *limiter) begin(ip netip.Addr, now time.Time) (u *usage, exceeded string) {
+	if l.exempts(ip) {
+		return nil, ""
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	u = l.usageOf(ip, now)
-	if u == nil {
-		return nil, ""
-	}
 	if reached(u.requests, l.limits.ClientRequests) {
 		return nil, "client_requests"
 	}

@@ -151,7 +151,7 @@ func TestBusyConnectionsLeaveTimeForOtherWork(t *testing.T) {
 	}{
 		"many connections": {Limits{}, 200, true},
 		"few connections":  {Limits{}, fewConnections, false},
-		"an exempt client": {Limits{Exempt: []string{"192.0.2.1"}}, 200, false},
+		"an exempt client": {Limits{Exempt: []string{"192.0.2.1"}}, 200, true},
 		"no limit":         {ForOneClient(), 200, false},
 	} {
 		port := &Port{limiter: newLimiter(c.limits, Limits{})}
@@ -196,6 +196,33 @@ func TestRequestsThatWaitForATurnAreLimited(t *testing.T) {
 	wantIn(t, get("127.0.0.3", url), "200 ")
 	<-u.turns
 	wantIn(t, <-first, "200 ")
+}
+
+func TestExemptRequestsWaitForTurnsWithoutALimit(t *testing.T) {
+	const requests = 3
+	limits := Limits{ClientRequests: 1, Exempt: []string{"127.0.0.2"}}
+	d, address := start(t, Settings{Limits: limits}, func(http.ResponseWriter, *http.Request) {})
+	l := d.ports[0].limiter
+	u := l.attribute(netip.MustParseAddr("127.0.0.2"), time.Now())
+	if u == nil {
+		t.Fatal("an exempt client has no turns")
+	}
+	for range clientTurns {
+		u.turns <- struct{}{}
+	}
+	answers := make(chan string, requests)
+	for range requests {
+		go func() { answers <- get("127.0.0.2", "http://"+address) }()
+	}
+	testkit.Eventually(t, "all requests wait", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return u.waiting == requests
+	})
+	<-u.turns
+	for range requests {
+		wantIn(t, <-answers, "200 ")
+	}
 }
 
 // BenchmarkRequest measures what the frame adds to each request.

@@ -33,8 +33,9 @@ type HandshakesConfig struct {
 	// Patience is how long a handshake may wait in all. It should be shorter than the clients' timeout, or the server
 	// answers only clients that have left.
 	Patience time.Duration
-	// Exempt, if not nil, reports whether a connection may skip the queue. It is called after a read has succeeded.
-	Exempt func(net.Conn) bool
+	// Queues, if not nil, returns how many queues a connection's client has instead of one. Each queue has its own
+	// turns and pauses. With 0, the connection needs no turn. Queues is called after a read has succeeded.
+	Queues func(net.Conn) int
 }
 
 // Handshakes makes a TLS server work on one handshake of each client at a time. Anybody can replay a ClientHello for
@@ -44,14 +45,20 @@ type Handshakes struct {
 	cfg HandshakesConfig
 
 	mu      sync.Mutex
-	clients map[string]*handshakeQueue
+	clients map[queueID]*handshakeQueue
+}
+
+// A queueID names one of a client's queues.
+type queueID struct {
+	client string
+	index  int
 }
 
 // A handshakeQueue holds the handshakes of one client that wait for the turn. It exists while a handshake has the turn,
 // and during the pause after it.
 type handshakeQueue struct {
-	client string
-	owed   time.Duration // pauses that were too short to take; only the holder of the turn uses it
+	id   queueID
+	owed time.Duration // pauses that were too short to take; only the holder of the turn uses it
 
 	// Handshakes.mu guards these lists. Closing one of the channels gives the turn to its handshake.
 	fresh  []chan struct{} // handshakes for which the server has not signed yet
@@ -79,7 +86,7 @@ func (q *handshakeQueue) draw() chan struct{} {
 
 // NewHandshakes returns the queues of one listener.
 func NewHandshakes(cfg HandshakesConfig) *Handshakes {
-	return &Handshakes{cfg: cfg, clients: map[string]*handshakeQueue{}}
+	return &Handshakes{cfg: cfg, clients: map[queueID]*handshakeQueue{}}
 }
 
 // Limit wraps an accepted connection for tls.Server. The caller must call Done after the handshake.
@@ -88,15 +95,15 @@ func (h *Handshakes) Limit(c net.Conn) *Handshake {
 }
 
 // join adds a handshake to its client's queue. It returns a channel that is closed when the handshake has the turn.
-func (h *Handshakes) join(client string, signed bool) (*handshakeQueue, chan struct{}) {
+func (h *Handshakes) join(id queueID, signed bool) (*handshakeQueue, chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	granted := make(chan struct{})
-	q := h.clients[client]
+	q := h.clients[id]
 	switch {
 	case q == nil:
-		q = &handshakeQueue{client: client}
-		h.clients[client] = q
+		q = &handshakeQueue{id: id}
+		h.clients[id] = q
 		close(granted)
 	case signed:
 		q.signed = append(q.signed, granted)
@@ -126,7 +133,7 @@ func (h *Handshakes) passTurn(q *handshakeQueue) {
 	defer h.mu.Unlock()
 	next := q.draw()
 	if next == nil {
-		delete(h.clients, q.client)
+		delete(h.clients, q.id)
 		return
 	}
 	close(next)
@@ -178,10 +185,14 @@ func (c *Handshake) Read(b []byte) (int, error) {
 	if !c.first.completeAfter(b[:n]) {
 		return n, err
 	}
-	if exempt := c.all.cfg.Exempt; exempt != nil && exempt(c.Conn) {
+	queues := 1
+	if c.all.cfg.Queues != nil {
+		queues = c.all.cfg.Queues(c.Conn)
+	}
+	if queues == 0 {
 		return n, err
 	}
-	if err := c.awaitTurn(); err != nil {
+	if err := c.awaitTurn(rand.N(queues)); err != nil {
 		return 0, err
 	}
 	if c.signed.Load() {
@@ -190,8 +201,10 @@ func (c *Handshake) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *Handshake) awaitTurn() error {
-	q, granted := c.all.join(Client(c.RemoteAddr().String()), c.signed.Load())
+// awaitTurn waits in the client's queue with the given index.
+func (c *Handshake) awaitTurn(index int) error {
+	id := queueID{client: Client(c.RemoteAddr().String()), index: index}
+	q, granted := c.all.join(id, c.signed.Load())
 	arrived := time.Now()
 	select {
 	case <-granted:
