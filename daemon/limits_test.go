@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/internal/testkit"
 )
 
@@ -223,6 +224,13 @@ func TestExemptRequestsWaitForTurnsWithoutALimit(t *testing.T) {
 	for range requests {
 		wantIn(t, <-answers, "200 ")
 	}
+}
+
+func TestContextNamesTheClient(t *testing.T) {
+	_, address := start(t, Settings{}, func(w http.ResponseWriter, r *http.Request) {
+		w.Write([]byte(share.ClientOf(r.Context())))
+	})
+	wantIn(t, get("127.0.0.2", "http://"+address), "200 ", "127.0.0.2")
 }
 
 // BenchmarkRequest measures what the frame adds to each request.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -19,7 +20,8 @@ import (
 const headerTimeout = 10 * time.Second
 
 // NewServer returns a server for the port's connections. Before it calls handler, it puts the client's real address
-// into the request and enforces the limits.
+// into the request and enforces the limits. The request's context names the client,
+// so that the database can be shared.
 func (p *Port) NewServer(handler http.Handler) *http.Server {
 	s := &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.handle(w, r, handler) }),
@@ -62,7 +64,8 @@ func (p *Port) handle(w http.ResponseWriter, r *http.Request, handler http.Handl
 		defer p.limiter.end(u)
 	}
 	if exceeded == "" {
-		handler.ServeHTTP(recorder, r)
+		ctx := share.WithClient(r.Context(), share.ClientAt(client))
+		handler.ServeHTTP(recorder, r.WithContext(ctx))
 	} else {
 		p.refuse(recorder, r, exceeded)
 	}

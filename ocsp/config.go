@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/url"
 	"path"
 	"time"
@@ -162,6 +163,7 @@ func New(cfg Config) (*Responder, error) {
 		recent:      newResponseCache(),
 		unknowns:    newRateLimiter(cfg.UnknownRate, 0.25),
 		provers:     share.NewDividedSlots(maxProvers, 4),
+		relayed:     share.NewSlots(math.MaxInt, maxProvers/4/relayedParts),
 		signQueue:   newSigningQueue(signingSlots(cfg.Key)),
 	}, nil
 }

@@ -14,9 +14,18 @@ type rateLimiter struct {
 
 	mu      sync.Mutex // guards the fields below
 	all     share.Bucket
-	clients map[string]share.Bucket // recent clients; an absent client has a full bucket
-	sweepAt int                     // size of clients at which full buckets are deleted
+	clients map[string]allowance // recent clients; an absent client has a full bucket
+	sweepAt int                  // size of clients at which full buckets are deleted
 }
+
+// An allowance is the bucket of one client.
+type allowance struct {
+	share.Bucket
+	rate float64 // events per second
+}
+
+// size is at least one token, because the lowest rates would otherwise allow nothing.
+func (a *allowance) size() float64 { return max(1, bucketSeconds*a.rate) }
 
 const (
 	bucketSeconds = 10
@@ -28,35 +37,51 @@ func newRateLimiter(rate int, part float64) *rateLimiter {
 	l := &rateLimiter{
 		rate:    float64(rate),
 		each:    float64(rate) * part,
-		clients: map[string]share.Bucket{},
+		clients: map[string]allowance{},
 		sweepAt: limitClients,
 	}
 	l.all = share.FullBucket(bucketSeconds*l.rate, time.Time{})
 	return l
 }
 
-// take consumes a token for a remote address (host:port) and reports whether one was available. A bucket refills within
-// ten seconds, so the map holds at most about twice the number of clients seen in ten seconds.
-func (l *rateLimiter) take(remote string, now time.Time) bool {
-	client := share.Client(remote)
+// take consumes a token for a sender and reports whether one was available. Only a granted token adds to the map, and a
+// bucket soon refills, so the total rate bounds the size of the map.
+func (l *rateLimiter) take(from sender, now time.Time) bool {
+	client := share.Client(from.remote)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	own, known := l.clients[client]
-	if !known {
-		own = share.FullBucket(bucketSeconds*l.each, now)
-	}
-	if !own.Has(bucketSeconds*l.each, l.each, now) || !l.all.Has(bucketSeconds*l.rate, l.rate, now) {
+	own, ok := l.allowanceOf(client, l.each, now)
+	if !ok || !l.all.Has(bucketSeconds*l.rate, l.rate, now) {
 		return false
+	}
+	if from.label != "" {
+		part, ok := l.allowanceOf(from.relayed(), l.each/relayedParts, now)
+		if !ok {
+			return false
+		}
+		part.Take()
+		l.clients[from.relayed()] = part
 	}
 	l.all.Take()
 	own.Take()
 	l.clients[client] = own
 	if len(l.clients) > l.sweepAt {
-		maps.DeleteFunc(l.clients, func(_ string, b share.Bucket) bool {
-			b.Has(bucketSeconds*l.each, l.each, now)
-			return b.Full(bucketSeconds * l.each)
+		maps.DeleteFunc(l.clients, func(_ string, a allowance) bool {
+			a.Has(a.size(), a.rate, now)
+			return a.Full(a.size())
 		})
 		l.sweepAt = max(limitClients, 2*len(l.clients))
 	}
 	return true
+}
+
+// allowanceOf returns a copy of a client's bucket, and reports whether it has a token. The caller must hold l.mu.
+func (l *rateLimiter) allowanceOf(client string, rate float64, now time.Time) (allowance, bool) {
+	a, known := l.clients[client]
+	if !known {
+		a.rate = rate
+		a.Bucket = share.FullBucket(a.size(), now)
+	}
+	ok := a.Has(a.size(), a.rate, now)
+	return a, ok
 }

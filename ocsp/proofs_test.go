@@ -3,6 +3,7 @@ package ocsp
 import (
 	"context"
 	"crypto"
+	"strings"
 	"testing"
 )
 
@@ -30,7 +31,10 @@ func TestProofsShared(t *testing.T) {
 		{"192.0.2.1:1001", 0},
 		{"192.0.2.2:1000", 32},
 		{"[2001:db8::1]:1", 32},
-		{"192.0.2.3:1", 32},
+		{"192.0.2.3:1 for a", 8}, // a relay and its label
+		{"192.0.2.3:2 for a", 0},
+		{"192.0.2.3:1 for b", 8},
+		{"192.0.2.3:1", 16},
 		{"192.0.2.4:1", 0},
 	}
 	begun, end := make(chan struct{}), make(chan struct{})
@@ -44,7 +48,9 @@ func TestProofsShared(t *testing.T) {
 	}
 	answers := make(chan responseStatus)
 	ask := func(from string) (refused bool) { // false means that its proofs are being read
-		go func() { answers <- statusOf(s.parseAndAnswer(t.Context(), &exchange{in: proved.Raw, remote: from})) }()
+		remote, label, _ := strings.Cut(from, " for ")
+		x := &exchange{in: proved.Raw, sender: sender{remote, label}}
+		go func() { answers <- statusOf(s.parseAndAnswer(t.Context(), x)) }()
 		select {
 		case <-begun:
 			return false

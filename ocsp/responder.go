@@ -43,6 +43,7 @@ type Responder struct {
 	dates       dates
 	unknowns    *rateLimiter
 	provers     *share.Slots  // concurrency slots for proof requests
+	relayed     *share.Slots  // limits the proof requests of each client of a relay, which also need one of provers
 	signQueue   *signingQueue // schedules the signing of answers that cannot be cached
 
 	stale atomic.Bool // the last logged state; used only for logging
@@ -58,8 +59,8 @@ type answer struct {
 // exchange holds the buffers for one request and its response. It is pooled, so nothing may refer to it after the
 // request ends.
 type exchange struct {
+	sender
 	in       []byte // the request, in DER
-	remote   string // the client's address, as host:port
 	request  Request
 	answer   answer
 	out      writer       // the answer, in DER
@@ -96,6 +97,13 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 	if len(request.Certs) == 1 && request.Nonce == nil && !request.Proofs {
 		return r.answerOne(ctx, x, m)
 	}
+	if request.Proofs && x.label != "" {
+		leave, err := r.relayed.Take(x.relayed())
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
 	if request.Proofs {
 		leave, err := r.provers.Take(share.Client(x.remote))
 		if err != nil {
@@ -129,7 +137,7 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 		if err != nil {
 			return err
 		}
-		single, err := r.singleOf(x.remote, id, status, m)
+		single, err := r.singleOf(x.sender, id, status, m)
 		if err != nil {
 			return err
 		}
@@ -209,7 +217,7 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 
 // sign builds and signs an answer about one certificate.
 func (r *Responder) sign(x *exchange, chain []*x509.Certificate, status CertStatus, m snapshot) (err error) {
-	if x.single[0], err = r.singleOf(x.remote, &x.request.Certs[0], status, m); err != nil {
+	if x.single[0], err = r.singleOf(x.sender, &x.request.Certs[0], status, m); err != nil {
 		return err
 	}
 	r.setSingle(x, chain, m.now, m.now)
@@ -335,16 +343,15 @@ func (r *Responder) normalize(s CertStatus) (CertStatus, error) {
 	return s, nil
 }
 
-// singleOf returns the answer about one certificate. Unknown answers count against the rate limit of the remote
-// address.
-func (r *Responder) singleOf(remote string, id *CertID, status CertStatus, m snapshot) (singleResponse, error) {
+// singleOf returns the answer about one certificate. Unknown answers count against the sender's rate limit.
+func (r *Responder) singleOf(from sender, id *CertID, status CertStatus, m snapshot) (singleResponse, error) {
 	if status.Known {
 		return r.publishedAnswer(id, &status, m.fresh), nil
 	}
 	if r.cfg.NoUnknown {
 		return singleResponse{}, errNoAuthority
 	}
-	if !r.unknowns.take(remote, m.now) {
+	if !r.unknowns.take(from, m.now) {
 		return singleResponse{}, errFlood
 	}
 	s := singleResponse{certID: id.Raw, thisUpdate: m.fresh, nextUpdate: m.fresh.Add(r.cfg.Staleness)}

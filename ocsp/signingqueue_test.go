@@ -37,7 +37,7 @@ func TestSigningIsFair(t *testing.T) {
 			for port := range times {
 				go func() {
 					err := s.parseAndAnswer(t.Context(), &exchange{
-						in: request, remote: fmt.Sprintf("%s:%d", address, 1000+port),
+						in: request, sender: sender{remote: fmt.Sprintf("%s:%d", address, 1000+port)},
 					})
 					if err != nil {
 						t.Error(err)
@@ -96,7 +96,8 @@ func TestLookupsAreQueued(t *testing.T) {
 		var all sync.WaitGroup
 		for range 20 {
 			all.Go(func() {
-				if err := s.parseAndAnswer(t.Context(), &exchange{in: request, remote: "192.0.2.1:1"}); err != nil {
+				x := &exchange{in: request, sender: sender{remote: "192.0.2.1:1"}}
+				if err := s.parseAndAnswer(t.Context(), x); err != nil {
 					t.Error(err)
 				}
 			})

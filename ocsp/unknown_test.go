@@ -77,12 +77,41 @@ func TestUnknownShares(t *testing.T) {
 	}
 }
 
+// TestRelayedShares checks that labels divide a relay's share, and neither enlarge it nor reach another relay's.
+func TestRelayedShares(t *testing.T) {
+	const relay, other = "192.0.2.1:1", "192.0.2.2:1"
+	l := newRateLimiter(8, 0.25)
+	now := time.Now()
+	for _, c := range []struct {
+		from sender
+		want int
+	}{
+		{sender{other, "a"}, 5},
+		{sender{relay, "a"}, 5}, {sender{relay, "a"}, 0},
+		{sender{relay, "b"}, 5}, {sender{relay, ""}, 10}, {sender{relay, "c"}, 0},
+		{sender{other, "c"}, 5},
+	} {
+		got := 0
+		for range 100 {
+			if l.take(c.from, now) {
+				got++
+			}
+		}
+		if got != c.want {
+			t.Errorf("%v: %d answers, want %d", c.from, got, c.want)
+		}
+	}
+	if !newRateLimiter(1, 0.25).take(sender{relay, "a"}, now) {
+		t.Error("at the lowest rate, a relay's client gets no answer")
+	}
+}
+
 // TestLimitForgets checks that the limiter forgets clients once their state no longer matters.
 func TestLimitForgets(t *testing.T) {
 	l := newRateLimiter(1<<20, 0.25)
 	for i := range 100_000 {
-		if !l.take(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 1).String(),
-			time.Unix(0, int64(i)*int64(10*time.Millisecond))) {
+		remote := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 1)
+		if !l.take(sender{remote: remote.String()}, time.Unix(0, int64(i)*int64(10*time.Millisecond))) {
 			t.Fatal(i)
 		}
 	}

@@ -20,6 +20,7 @@ type Batcher[In, Out any] struct {
 	ctx     context.Context // ends with Stop
 	cancel  context.CancelFunc
 	worker  sync.WaitGroup
+	clients entrance
 
 	mu      sync.Mutex
 	waiting []*job[In, Out]
@@ -40,8 +41,13 @@ func NewBatcher[In, Out any](process func(context.Context, []In) ([]Out, error))
 }
 
 // Do processes one item. If ctx ends first, Do returns ErrInProgress if the item may still take effect, and otherwise
-// the context's error.
-func (b *Batcher[In, Out]) Do(ctx context.Context, in In) (out Out, err error) {
+// the context's error. If ctx names a client (see share.WithClient), at most two batches of that client's items come
+// before another's.
+func (b *Batcher[In, Out]) Do(ctx context.Context, in In) (Out, error) {
+	return enter(ctx, &b.clients, clientItems, func() (Out, error) { return b.queueAndWait(ctx, in) })
+}
+
+func (b *Batcher[In, Out]) queueAndWait(ctx context.Context, in In) (out Out, err error) {
 	j := &job[In, Out]{in: in, done: make(chan struct{})}
 	b.mu.Lock()
 	if err := b.ctx.Err(); err != nil {

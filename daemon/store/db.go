@@ -16,6 +16,8 @@ import (
 //
 // SQLite has one connection for writes and transactions, and a few for reads. A caller must close its rows or end its
 // transaction before it starts another statement, or it may wait for a connection that it holds itself.
+//
+// If a context names a client (see share.WithClient), only a few of that client's statements compete for connections.
 type DB struct {
 	*sql.DB
 	// Readers runs the queries that change nothing. For PostgreSQL, it is the same pool as DB.
@@ -24,6 +26,9 @@ type DB struct {
 	Disconnect func()
 
 	scrubbed atomic.Bool // the last call of Scrub has succeeded
+
+	// Each pool has its own entrance, so that a client's reads do not wait for its writes.
+	reads, writes entrance
 }
 
 // IsSQLite reports whether the database is an SQLite file. Only one instance of a service can then use it.
@@ -40,14 +45,40 @@ func (db *DB) poolOf(query string) *sql.DB {
 	return db.Readers
 }
 
+// inPool calls f, which takes a connection from one of the database's pools, when the client in ctx has its turn.
+func inPool[T any](ctx context.Context, db *DB, pool *sql.DB, f func() (T, error)) (T, error) {
+	if pool == db.Readers {
+		return enter(ctx, &db.reads, clientStatements, f)
+	}
+	return enter(ctx, &db.writes, clientStatements, f)
+}
+
+// BeginTx is like sql.DB.BeginTx.
+func (db *DB) BeginTx(ctx context.Context, options *sql.TxOptions) (*sql.Tx, error) {
+	return inPool(ctx, db, db.DB, func() (*sql.Tx, error) { return db.DB.BeginTx(ctx, options) })
+}
+
+// ExecContext is like sql.DB.ExecContext.
+func (db *DB) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
+	return inPool(ctx, db, db.DB, func() (sql.Result, error) { return db.DB.ExecContext(ctx, query, args...) })
+}
+
 // QueryContext is like sql.DB.QueryContext.
 func (db *DB) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	return db.poolOf(query).QueryContext(ctx, query, args...)
+	pool := db.poolOf(query)
+	return inPool(ctx, db, pool, func() (*sql.Rows, error) { return pool.QueryContext(ctx, query, args...) })
 }
 
 // QueryRowContext is like sql.DB.QueryRowContext.
 func (db *DB) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
-	return db.poolOf(query).QueryRowContext(ctx, query, args...)
+	pool := db.poolOf(query)
+	row, err := inPool(ctx, db, pool, func() (*sql.Row, error) {
+		return pool.QueryRowContext(ctx, query, args...), nil
+	})
+	if err != nil {
+		return pool.QueryRowContext(ctx, query, args...) // The context has ended, so this Row holds its error.
+	}
+	return row
 }
 
 // Close closes all connections. The writer is last, because the last one moves the write-ahead log into the file.

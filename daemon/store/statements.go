@@ -71,18 +71,26 @@ func (s *Statements) Transact(ctx context.Context, f func(*Tx) error) error {
 
 // QueryContext is like sql.DB.QueryContext.
 func (s *Statements) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	stmt, err := s.prepare(ctx, s.db.poolOf(query), query)
+	pool := s.db.poolOf(query)
+	stmt, err := s.prepare(ctx, pool, query)
 	if err != nil {
 		return nil, err
 	}
-	return stmt.QueryContext(s.detach(ctx), args...)
+	return inPool(ctx, s.db, pool, func() (*sql.Rows, error) { return stmt.QueryContext(s.detach(ctx), args...) })
 }
 
 // QueryRowContext is like sql.DB.QueryRowContext.
 func (s *Statements) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
-	stmt, err := s.prepare(ctx, s.db.poolOf(query), query)
+	pool := s.db.poolOf(query)
+	stmt, err := s.prepare(ctx, pool, query)
 	if err != nil {
 		return s.db.QueryRowContext(ctx, query, args...) // Only package sql can make a Row with an error.
 	}
-	return stmt.QueryRowContext(s.detach(ctx), args...)
+	row, err := inPool(ctx, s.db, pool, func() (*sql.Row, error) {
+		return stmt.QueryRowContext(s.detach(ctx), args...), nil
+	})
+	if err != nil {
+		return stmt.QueryRowContext(ctx, args...) // The context has ended, so this Row holds its error.
+	}
+	return row
 }
