@@ -98,11 +98,13 @@ func TestFourMembers(t *testing.T) {
 	g.until("ca-c", "quorate join org", `Its node reports: .*admitted, but .*ca-a`)
 	g.must("ca-c", "ip route del "+addressOf("ca-a"))
 	g.until("ca-c", "quorate join org", `ca-c is a member`)
+	g.await("ca-c", "ready ")
 
 	g.until("ca-d", "quorate join org --yes", `(?s)there is a new one.*`+keys)
 	g.start("ca-d", serveFolder)
 	g.approve(g.propose("ca-d", proposed), "ca-b", "ca-c")
 	g.until("ca-d", "quorate join org", `ca-d is a member`)
+	g.await("ca-d", "ready ")
 
 	// From now on an application waits.
 	g.must("acme", strings.Replace(g.joinCommand("acme", "ca-d", "ca-a", "ca-b"),

@@ -194,7 +194,8 @@ func (c *creation) draft() (err error) {
 // fetchPolicy fetches and saves the trust policy, and sets c.client.
 func (c *creation) fetchPolicy() error {
 	now, _, err := trustpolicy.Fetch(c.ctx, c.Ledger, c.Fingerprint, c.ConfirmedBy, false)
-	if errors.Is(err, client.ErrNoNode) {
+	code, _ := reason.CodeOf(err)
+	if errors.Is(err, client.ErrNoNode) && code != reason.Starting {
 		return fmt.Errorf(`%w; the node of a CA from quorate init serves only its own machine, until its owner sets "listen": ":8440" in the section "node" of quorate.json and restarts it`, err)
 	}
 	if err != nil {
