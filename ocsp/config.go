@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net/url"
 	"path"
 	"time"
@@ -21,10 +20,9 @@ import (
 const MaxStaleness = time.Hour
 
 const (
-	defaultStaleness   = 15 * time.Minute
-	minStaleness       = time.Minute
-	defaultUnknownRate = 200
-	defaultAnswers     = 1 << 20
+	defaultStaleness = 15 * time.Minute
+	minStaleness     = time.Minute
+	defaultAnswers   = 1 << 20
 )
 
 // Config configures a Responder. Source, Key and Certificate are required.
@@ -61,11 +59,6 @@ type Config struct {
 	// normally the time of the log's first block. If set, it is included in every response about a published
 	// certificate (RFC 6960 section 4.4.4).
 	ArchiveCutoff time.Time
-
-	// UnknownRate limits unknown answers per second, with bursts of ten times that number. Further requests get
-	// tryLater. The limit exists because anyone can invent serial numbers and each such answer needs a new signature.
-	// One client (see share.Client) may use a quarter of the rate. The default is 200.
-	UnknownRate int
 
 	// Answers is the number of signed answers that the cache can hold. Each takes about 220 bytes with a P-256 key. If
 	// clients ask about more certificates than this, some answers are signed repeatedly. The default is 1,048,576.
@@ -116,10 +109,9 @@ func New(cfg Config) (*Responder, error) {
 	if cfg.MaxRequests < 0 {
 		return nil, fmt.Errorf("max requests %d is negative", cfg.MaxRequests)
 	}
-	cfg.UnknownRate = cmp.Or(cfg.UnknownRate, defaultUnknownRate)
 	cfg.Answers = cmp.Or(cfg.Answers, defaultAnswers)
-	if cfg.UnknownRate < 0 || cfg.Answers < 0 {
-		return nil, fmt.Errorf("unknown rate %d or answers %d is negative", cfg.UnknownRate, cfg.Answers)
+	if cfg.Answers < 0 {
+		return nil, fmt.Errorf("answers %d is negative", cfg.Answers)
 	}
 	if p := cfg.Prefix; p != "" {
 		if p[0] != '/' || p == "/" || path.Clean(p) != p || (&url.URL{Path: p}).EscapedPath() != p {
@@ -161,9 +153,7 @@ func New(cfg Config) (*Responder, error) {
 		certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cfg.Certificate}),
 		answers:     newAnswerCache(cfg.Answers, s.algorithm.size),
 		recent:      newResponseCache(),
-		unknowns:    newRateLimiter(cfg.UnknownRate, 0.25),
-		provers:     share.NewDividedSlots(maxProvers, 4),
-		relayed:     share.NewSlots(math.MaxInt, maxProvers/4/relayedParts),
+		provers:     share.NewSlots(maxProvers, clientProofs).WithEviction(0, share.SlotWait),
 		signQueue:   newSigningQueue(signingSlots(cfg.Key)),
 	}, nil
 }

@@ -18,8 +18,7 @@
 //   - unauthorized means that the issuer is a registered CA that has not given this node a valid responder certificate
 //     (RFC 5019 section 2.2.3). It has no other cause.
 //   - tryLater means that the state is too old (Config.Staleness) or too far ahead of this node's clock, that a limit
-//     on unknown certificates (Config.UnknownRate) or on concurrent proof requests was reached, or that a status
-//     changed while its proof was being built.
+//     on concurrent proof requests was reached, or that a status changed while its proof was being built.
 //   - internalError means that the source failed or broke its contract.
 //
 // # Caching
@@ -30,4 +29,5 @@
 // and state gets identical bytes.
 //
 // A response is signed for one request only if it has a nonce, proofs, several certificates or the status unknown.
+// Clients take turns for those signatures.
 package ocsp

@@ -82,7 +82,7 @@ func (r *Responder) servePost(w http.ResponseWriter, req *http.Request) {
 	}
 	x := exchanges.Get().(*exchange)
 	defer exchanges.Put(x)
-	x.sender = senderOf(req)
+	x.remote = req.RemoteAddr
 	if err := x.readBody(w, req); err != nil {
 		r.fail(w, req, err)
 		return
@@ -117,7 +117,7 @@ func (x *exchange) readBody(w http.ResponseWriter, req *http.Request) error {
 func (r *Responder) serveGet(w http.ResponseWriter, req *http.Request, encoded string) {
 	x := exchanges.Get().(*exchange)
 	defer exchanges.Put(x)
-	x.sender = senderOf(req)
+	x.remote = req.RemoteAddr
 	if err := x.decodePath(encoded); err != nil {
 		r.fail(w, req, err)
 		return

@@ -18,9 +18,14 @@ type Proofs struct {
 // maxProofs is the maximum number of certificates in a request for proofs. The proofs for one take about 4 kB.
 const maxProofs = 16
 
-// maxProvers is the maximum number of concurrent requests for proofs. One client may use a quarter of them. Building
-// proofs costs much more than signing.
-const maxProvers = 128
+// Building proofs costs much more than signing, so the requests for them have their own slots.
+const (
+	// maxProvers is the number of slots. A free one goes to the waiting client that holds the fewest.
+	maxProvers = 32
+	// clientProofs limits the requests of one client that run or wait. It exceeds what an operator's relay keeps open,
+	// because a refusal would hit the relay's clients at random.
+	clientProofs = 256
+)
 
 // proofs writes the extension.
 func (w *writer) proofs(p *Proofs) {

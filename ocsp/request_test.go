@@ -431,7 +431,7 @@ func TestNonceIsEchoedExactly(t *testing.T) {
 	for _, value := range []string{"\x04\x03one", "0123456789abcdef"} {
 		x := &exchange{
 			in:     requestWith(t, certID(t, crypto.SHA1, cert), extension{oid: oidNonce, value: []byte(value)}),
-			sender: sender{remote: "192.0.2.1:1"},
+			remote: "192.0.2.1:1",
 		}
 		if err := s.parseAndAnswer(t.Context(), x); err != nil {
 			t.Fatal(err)

@@ -25,7 +25,6 @@ const (
 // These errors are temporary and result in tryLater, as the errors of package share do.
 var (
 	errStale         = errors.New("the ledger state is stale")
-	errFlood         = errors.New("too many requests about unknown certificates")
 	errStatusChanged = errors.New("the status changed while its proof was being built")
 )
 
@@ -41,9 +40,7 @@ type Responder struct {
 	answers     *answerCache
 	recent      *responseCache
 	dates       dates
-	unknowns    *rateLimiter
 	provers     *share.Slots  // concurrency slots for proof requests
-	relayed     *share.Slots  // limits the proof requests of each client of a relay, which also need one of provers
 	signQueue   *signingQueue // schedules the signing of answers that cannot be cached
 
 	stale atomic.Bool // the last logged state; used only for logging
@@ -59,8 +56,8 @@ type answer struct {
 // exchange holds the buffers for one request and its response. It is pooled, so nothing may refer to it after the
 // request ends.
 type exchange struct {
-	sender
 	in       []byte // the request, in DER
+	remote   string // the client's address, as host:port
 	request  Request
 	answer   answer
 	out      writer       // the answer, in DER
@@ -97,15 +94,8 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 	if len(request.Certs) == 1 && request.Nonce == nil && !request.Proofs {
 		return r.answerOne(ctx, x, m)
 	}
-	if request.Proofs && x.label != "" {
-		leave, err := r.relayed.Take(x.relayed())
-		if err != nil {
-			return err
-		}
-		defer leave()
-	}
 	if request.Proofs {
-		leave, err := r.provers.Take(share.Client(x.remote))
+		leave, err := r.provers.Occupy(ctx, share.Client(x.remote), nil)
 		if err != nil {
 			return err
 		}
@@ -137,7 +127,7 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 		if err != nil {
 			return err
 		}
-		single, err := r.singleOf(x.sender, id, status, m)
+		single, err := r.singleOf(id, status, m)
 		if err != nil {
 			return err
 		}
@@ -197,6 +187,9 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 		return err
 	}
 	if !status.Known {
+		// Anyone can invent serial numbers, and each needs a new signature.
+		r.signQueue.take(x.remote)
+		defer r.signQueue.leave()
 		return r.sign(x, chain, status, m)
 	}
 	signs := r.answers.signingLock(&key)
@@ -217,7 +210,7 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 
 // sign builds and signs an answer about one certificate.
 func (r *Responder) sign(x *exchange, chain []*x509.Certificate, status CertStatus, m snapshot) (err error) {
-	if x.single[0], err = r.singleOf(x.sender, &x.request.Certs[0], status, m); err != nil {
+	if x.single[0], err = r.singleOf(&x.request.Certs[0], status, m); err != nil {
 		return err
 	}
 	r.setSingle(x, chain, m.now, m.now)
@@ -343,16 +336,13 @@ func (r *Responder) normalize(s CertStatus) (CertStatus, error) {
 	return s, nil
 }
 
-// singleOf returns the answer about one certificate. Unknown answers count against the sender's rate limit.
-func (r *Responder) singleOf(from sender, id *CertID, status CertStatus, m snapshot) (singleResponse, error) {
+// singleOf returns the answer about one certificate.
+func (r *Responder) singleOf(id *CertID, status CertStatus, m snapshot) (singleResponse, error) {
 	if status.Known {
 		return r.publishedAnswer(id, &status, m.fresh), nil
 	}
 	if r.cfg.NoUnknown {
 		return singleResponse{}, errNoAuthority
-	}
-	if !r.unknowns.take(from, m.now) {
-		return singleResponse{}, errFlood
 	}
 	s := singleResponse{certID: id.Raw, thisUpdate: m.fresh, nextUpdate: m.fresh.Add(r.cfg.Staleness)}
 	if r.cfg.ExtendedRevoke && m.issuers.of(id) != nil {
@@ -407,7 +397,7 @@ func statusOf(err error) responseStatus {
 		return malformedRequest
 	case errors.Is(err, errNoAuthority):
 		return unauthorized
-	case errors.Is(err, errStale), errors.Is(err, errFlood), errors.Is(err, errStatusChanged),
+	case errors.Is(err, errStale), errors.Is(err, errStatusChanged),
 		errors.Is(err, share.ErrShare), errors.Is(err, share.ErrFull):
 		return tryLater
 	}

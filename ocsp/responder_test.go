@@ -32,7 +32,7 @@ func reply(t *testing.T, r *Responder, request []byte) ([]byte, responseStatus) 
 // replyTo is like reply for a client with the given remote address.
 func replyTo(t *testing.T, r *Responder, remote string, request []byte) ([]byte, responseStatus) {
 	t.Helper()
-	x := &exchange{in: request, sender: sender{remote: remote}}
+	x := &exchange{in: request, remote: remote}
 	if err := r.parseAndAnswer(t.Context(), x); err != nil {
 		return nil, statusOf(err)
 	}

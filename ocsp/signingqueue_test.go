@@ -25,19 +25,26 @@ func (s blockedSigner) Sign(random io.Reader, digest []byte, opts crypto.SignerO
 // TestSigningIsFair checks that a client with many connections delays another by at most one signature per turn, plus
 // the one in progress.
 func TestSigningIsFair(t *testing.T) {
+	t.Run("nonce", func(t *testing.T) { testSigningIsFair(t, []byte("nonce"), CertStatus{Known: true, State: Good}) })
+	t.Run("unknown", func(t *testing.T) { testSigningIsFair(t, nil, CertStatus{}) })
+}
+
+func testSigningIsFair(t *testing.T, nonce []byte, status CertStatus) {
 	synctest.Test(t, func(t *testing.T) {
 		sign := make(chan struct{})
 		s := newTestResponder(t, nil)
 		s.signer.key, s.signQueue = blockedSigner{s.key, sign}, newSigningQueue(1)
 		cert := device(t, "d", 1)
-		s.source.publish(cert, CertStatus{Known: true, State: Good})
-		request := newRequest(t, []byte("nonce"), certID(t, crypto.SHA1, cert))
+		if status.Known {
+			s.source.publish(cert, status)
+		}
+		request := newRequest(t, nonce, certID(t, crypto.SHA1, cert))
 		answered := make(chan string, 100)
 		asks := func(client, address string, times int) {
 			for port := range times {
 				go func() {
 					err := s.parseAndAnswer(t.Context(), &exchange{
-						in: request, sender: sender{remote: fmt.Sprintf("%s:%d", address, 1000+port)},
+						in: request, remote: fmt.Sprintf("%s:%d", address, 1000+port),
 					})
 					if err != nil {
 						t.Error(err)
@@ -96,8 +103,7 @@ func TestLookupsAreQueued(t *testing.T) {
 		var all sync.WaitGroup
 		for range 20 {
 			all.Go(func() {
-				x := &exchange{in: request, sender: sender{remote: "192.0.2.1:1"}}
-				if err := s.parseAndAnswer(t.Context(), x); err != nil {
+				if err := s.parseAndAnswer(t.Context(), &exchange{in: request, remote: "192.0.2.1:1"}); err != nil {
 					t.Error(err)
 				}
 			})

@@ -3,120 +3,22 @@ package ocsp
 import (
 	"bytes"
 	"crypto"
-	"net/netip"
+	"fmt"
 	"testing"
 	"time"
 
 	second "golang.org/x/crypto/ocsp"
 )
 
-// TestUnknownLimited checks that one client's requests for unknown certificates are rate-limited with tryLater, and
-// that published ones are always answered.
-func TestUnknownLimited(t *testing.T) {
-	s := newTestResponder(t, func(c *Config) { c.UnknownRate = 8 })
-	cert := device(t, "d", 1)
-	s.source.publish(cert, CertStatus{Known: true, State: Good})
-	known, unknown := certID(t, crypto.SHA1, cert), certID(t, crypto.SHA1, device(t, "e", 2))
-	expect := func(allowed int) {
-		t.Helper()
-		for i := range allowed + 3 {
-			want := successful
-			if i >= allowed {
-				want = tryLater
-			}
-			before := s.key.n.Load()
-			_, status := reply(t, s.Responder, newRequest(t, nil, unknown))
-			if status != want || status == tryLater && s.key.n.Load() != before {
-				t.Errorf("unknown %d of %d: %v, want %v; %d signatures",
-					i, allowed, status, want, s.key.n.Load()-before)
-			}
+// TestUnknownAnswersDoNotRunOut checks that no flood turns the answer unknown into tryLater, which some clients accept.
+func TestUnknownAnswersDoNotRunOut(t *testing.T) {
+	s := newTestResponder(t, nil)
+	request := newRequest(t, nil, repeat(certID(t, crypto.SHA1, device(t, "e", 2)), 100)...)
+	for i := range 200 {
+		from := fmt.Sprintf("192.0.2.%d:1", i%8)
+		if _, status := replyTo(t, s.Responder, from, request); status != successful {
+			t.Fatalf("request %d, from %s, got %v", i, from, status)
 		}
-		if _, status := reply(t, s.Responder, newRequest(t, []byte("n"), known)); status != successful {
-			t.Errorf("known: %v", status)
-		}
-	}
-	expect(20)
-	s.now = s.now.Add(1500 * time.Millisecond)
-	expect(3)
-	s.now = s.now.Add(-time.Hour) // setting the clock back earns no tokens
-	s.source.fresh = s.now
-	expect(0)
-	s.now = s.now.Add(2 * time.Hour)
-	s.source.fresh = s.now
-	expect(20)
-	// Each unknown certificate in a request counts.
-	s.now = s.now.Add(time.Minute)
-	_, status := reply(t, s.Responder, newRequest(t, nil, append(repeat(unknown, 21), known)...))
-	if status != tryLater {
-		t.Errorf("21 at once: %v", status)
-	}
-}
-
-// TestUnknownShares checks that one client gets a quarter of the responses for unknown certificates, from any port or
-// address in its network. Other clients get the rest.
-func TestUnknownShares(t *testing.T) {
-	unknown := newRequest(t, nil, certID(t, crypto.SHA1, device(t, "e", 2)))
-	s := newTestResponder(t, func(c *Config) { c.UnknownRate = 8 })
-	for _, c := range []struct {
-		remote string
-		want   int
-	}{
-		{"192.0.2.1:1000", 20}, {"192.0.2.1:1001", 0}, {"[::ffff:192.0.2.1]:1", 0},
-		{"[2001:db8::1]:1", 20}, {"[2001:db8::ffff:1]:1", 0}, {"192.0.2.2:1", 20}, {"[2001:db8:1::1]:1", 20},
-		{"192.0.2.3:1", 0}, // the total limit is reached
-	} {
-		got := 0
-		for range 100 {
-			if _, status := replyTo(t, s.Responder, c.remote, unknown); status == successful {
-				got++
-			}
-		}
-		if got != c.want {
-			t.Errorf("%s: %d answers, want %d", c.remote, got, c.want)
-		}
-	}
-}
-
-// TestRelayedShares checks that labels divide a relay's share, and neither enlarge it nor reach another relay's.
-func TestRelayedShares(t *testing.T) {
-	const relay, other = "192.0.2.1:1", "192.0.2.2:1"
-	l := newRateLimiter(8, 0.25)
-	now := time.Now()
-	for _, c := range []struct {
-		from sender
-		want int
-	}{
-		{sender{other, "a"}, 5},
-		{sender{relay, "a"}, 5}, {sender{relay, "a"}, 0},
-		{sender{relay, "b"}, 5}, {sender{relay, ""}, 10}, {sender{relay, "c"}, 0},
-		{sender{other, "c"}, 5},
-	} {
-		got := 0
-		for range 100 {
-			if l.take(c.from, now) {
-				got++
-			}
-		}
-		if got != c.want {
-			t.Errorf("%v: %d answers, want %d", c.from, got, c.want)
-		}
-	}
-	if !newRateLimiter(1, 0.25).take(sender{relay, "a"}, now) {
-		t.Error("at the lowest rate, a relay's client gets no answer")
-	}
-}
-
-// TestLimitForgets checks that the limiter forgets clients once their state no longer matters.
-func TestLimitForgets(t *testing.T) {
-	l := newRateLimiter(1<<20, 0.25)
-	for i := range 100_000 {
-		remote := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 1)
-		if !l.take(sender{remote: remote.String()}, time.Unix(0, int64(i)*int64(10*time.Millisecond))) {
-			t.Fatal(i)
-		}
-	}
-	if len(l.clients) > 2*limitClients { // 1,000 clients are active in any ten seconds
-		t.Errorf("%d clients are remembered", len(l.clients))
 	}
 }
 

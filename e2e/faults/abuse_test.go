@@ -55,17 +55,17 @@ func TestAbuse(t *testing.T) {
 	defer a.stop()
 	question := unpublishedOCSPRequest(t)
 	for i, p := range c.members {
-		limited := make(chan struct{})
-		onLimit := sync.OnceFunc(func() { close(limited) })
-		a.each(2, func() { a.floodOCSP(i, question, onLimit) })
+		flooded := make(chan struct{})
+		onFlood := sync.OnceFunc(func() { close(flooded) })
+		a.each(2, func() { a.floodOCSP(i, question, onFlood) })
 		select {
-		case <-limited:
+		case <-flooded:
 		case <-ctx.Done():
-			t.Fatal("the abuser's OCSP requests are never rate-limited")
+			t.Fatal("the abuser's flood of OCSP requests never gets going")
 		}
 		for range 5 {
 			if err := c.probe(ctx, i, question); err != nil {
-				t.Fatalf("%s rate-limits the abuser, but also fails another client: %v", p.name, err)
+				t.Fatalf("during the flood, %s fails another client: %v", p.name, err)
 			}
 		}
 	}
@@ -477,20 +477,21 @@ func (a *abuser) ask(web *http.Client, i int, method, path string, question []by
 	return nil
 }
 
-// floodOCSP sends an OCSP request 500 times per second, and calls limited when the response is tryLater. Two such
-// floods are five times a member's limit for unpublished certificates.
-func (a *abuser) floodOCSP(i int, question []byte, limited func()) {
+// floodOCSP sends an OCSP request 500 times per second. It calls flooded when a connection has had 1,000 responses.
+func (a *abuser) floodOCSP(i int, question []byte, flooded func()) {
 	a.to(i, func(conn net.Conn) error {
 		go func() { // The goroutine ends with the connection.
-			for r := bufio.NewReader(conn); ; {
+			r := bufio.NewReader(conn)
+			for responses := 1; ; responses++ {
 				resp, err := http.ReadResponse(r, nil)
 				if err != nil {
 					return
 				}
-				output, err := io.ReadAll(resp.Body)
-				_, no := xocsp.ParseResponse(output, nil)
-				if err == nil && errors.Is(no, xocsp.ResponseError{Status: xocsp.TryLater}) {
-					limited()
+				if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+					return
+				}
+				if responses == 1000 {
+					flooded()
 				}
 			}
 		}()

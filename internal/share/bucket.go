@@ -23,6 +23,3 @@ func (b *Bucket) Has(size, rate float64, now time.Time) bool {
 
 // Take removes a token. Has must have returned true.
 func (b *Bucket) Take() { b.left-- }
-
-// Full reports whether the bucket was full after the last call. A full bucket can be discarded.
-func (b *Bucket) Full(size float64) bool { return b.left == size }

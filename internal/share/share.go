@@ -92,8 +92,18 @@ func NewSlots(total, each int) *Slots {
 	return &Slots{total: total, each: each, by: map[string][]*slot{}, sites: map[string]int{}}
 }
 
-// NewDividedSlots returns a pool of total slots, of which one client may hold total/parts.
-func NewDividedSlots(total, parts int) *Slots { return NewSlots(total, total/parts) }
+// These are the usual arguments of WithEviction. The wait is the longer one, so that a request which finds all slots in
+// use can evict a holder before it gives up.
+const (
+	EvictAfter = 3 * time.Second
+	SlotWait   = EvictAfter + time.Second
+)
+
+// NewDividedSlots returns a pool of total slots, of which one client may hold total/parts. A few clients can fill such
+// a pool, so it evicts after EvictAfter, and a request waits for up to SlotWait.
+func NewDividedSlots(total, parts int) *Slots {
+	return NewSlots(total, total/parts).WithEviction(EvictAfter, SlotWait)
+}
 
 // WithEviction configures Occupy and returns p. When all slots are in use, Occupy waits for up to wait, and may evict a
 // request that has held its slot for longer than patience. A patience of zero disables eviction.
@@ -122,8 +132,8 @@ func (p *Slots) Take(client string) (leave func(), err error) {
 	return func() { p.leave(x) }, nil
 }
 
-// Occupy is like Take, but waits for a slot as configured by Shared, or until ctx is done. To evict the request, the
-// pool calls end, at most once and never after leave. end must not block, and must cause leave to be called soon.
+// Occupy is like Take, but waits for a slot as configured by WithEviction, or until ctx is done. To evict the request,
+// the pool calls end, at most once and never after leave. end must not block, and must cause leave to be called soon.
 func (p *Slots) Occupy(ctx context.Context, client string, end func()) (leave func(), err error) {
 	x := &slot{client: client, site: siteOf(client), end: end}
 	leave = func() { p.leave(x) }

@@ -33,13 +33,8 @@ type Capacity struct {
 	decoding chan struct{} // semaphore for JSON decoding
 }
 
-// When all slots are taken, a client that has fewer slots than others waits up to slotWait for one. A request that has
-// had its slot for longer than evictAfter is evicted. For entry bundles, that limit is evictBundleAfter.
-const (
-	evictAfter       = 3 * time.Second
-	evictBundleAfter = 30 * time.Second
-	slotWait         = evictAfter + time.Second
-)
+// evictBundleAfter takes the place of share.EvictAfter for entry bundles, because they are large.
+const evictBundleAfter = 30 * time.Second
 
 // snapshotWait is how long a snapshot request queues for a slot. A snapshot of ten million entries finishes or times
 // out within that time. Snapshots are never evicted, because clients on slow links would keep evicting each other.
@@ -53,17 +48,17 @@ func NewCapacity(followers int) *Capacity {
 	}
 	of := func(total int) *share.Slots { return share.NewDividedSlots(total, 4) }
 	return &Capacity{
-		bodies:      of(maxBodies).WithEviction(evictAfter, slotWait),
-		small:       of(maxSmall).WithEviction(evictAfter, slotWait),
-		dryRuns:     of(maxDryRuns).WithEviction(evictAfter, slotWait),
-		batches:     of(maxBatches).WithEviction(evictAfter, slotWait),
-		pages:       of(maxPages).WithEviction(evictAfter, slotWait),
-		delegations: of(maxDelegations).WithEviction(evictAfter, slotWait),
+		bodies:      of(maxBodies),
+		small:       of(maxSmall),
+		dryRuns:     of(maxDryRuns),
+		batches:     of(maxBatches),
+		pages:       of(maxPages),
+		delegations: of(maxDelegations),
 		snapshots:   of(maxSnapshots).WithEviction(0, snapshotWait),
-		bundles:     of(maxBundles).WithEviction(evictBundleAfter, slotWait),
-		queries:     of(maxQueries).WithEviction(evictAfter, slotWait),
-		updates:     of(maxUpdates).WithEviction(evictAfter, slotWait),
-		followers:   share.NewSlots(MaxFollowers, followers),
+		bundles:     of(maxBundles).WithEviction(evictBundleAfter, share.SlotWait),
+		queries:     of(maxQueries),
+		updates:     of(maxUpdates),
+		followers:   share.NewSlots(MaxFollowers, followers).WithEviction(share.EvictAfter, share.SlotWait),
 		decoding:    make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }
@@ -81,7 +76,8 @@ const forwardPace = 50 * time.Millisecond
 func (c *Capacity) LimitForwarding(submissions int) {
 	of := func(atMember int) *share.Slots {
 		total := max(1, atMember*submissions/maxBodies)
-		return share.NewSlots(total, max(1, total/4)).WithEviction(evictAfter, slotWait).WithPace(forwardPace)
+		slots := share.NewSlots(total, max(1, total/4))
+		return slots.WithEviction(share.EvictAfter, share.SlotWait).WithPace(forwardPace)
 	}
 	c.bodies = of(maxBodies)
 	c.small = of(maxSmall)

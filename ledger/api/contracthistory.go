@@ -153,7 +153,7 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, f *feed, name
 	w.Header().Set("Content-Type", mediaStream)
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering events
-	for wait := time.Duration(0); ; wait = keepAlive {
+	for wait := time.Duration(0); r.Context().Err() == nil; wait = keepAlive {
 		page, err := a.awaitEvents(r.Context(), f, name, from, wait)
 		if err != nil {
 			return

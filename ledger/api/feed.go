@@ -224,6 +224,8 @@ func (f *feed) stream(
 	for {
 		var err error
 		switch {
+		case r.Context().Err() != nil:
+			return nil // An evicted follower must leave even if it has pages to read.
 		case next < h.Size, !h.Time.Equal(announced.Time):
 			next, err = f.write(w, r, next, h)
 			announced = h
@@ -249,7 +251,9 @@ func (f *feed) stream(
 func (f *feed) write(w http.ResponseWriter, r *http.Request, from uint64, h ledger.Head) (next uint64, err error) {
 	events, err := f.pages.get(r.Context(), from, h, false)
 	if err != nil {
-		f.cfg.Logger.Error("answering a request", "path", r.URL.Path, "from", from, "err", err)
+		if r.Context().Err() == nil {
+			f.cfg.Logger.Error("answering a request", "path", r.URL.Path, "from", from, "err", err)
+		}
 		return from, err
 	}
 	if err := f.extendDeadline(w); err != nil {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -20,8 +21,11 @@ func metricsOf(r *responder) http.Handler {
 }
 
 // TestProbesShared checks that a client whose probes hang gets a quarter of the slots, and that others get the rest.
-func TestProbesShared(t *testing.T) {
-	begun, end, statuses := make(chan struct{}), make(chan struct{}), make(chan int, maxProbes)
+// A fifth client gets a fifth.
+func TestProbesShared(t *testing.T) { synctest.Test(t, testProbesShared) }
+
+func testProbesShared(t *testing.T) {
+	begun, end, statuses := make(chan struct{}), make(chan struct{}), make(chan int, 2*maxProbes)
 	defer close(end)
 	h := readiness("main", func(context.Context) (wire.Health, error) {
 		begun <- struct{}{}
@@ -46,7 +50,7 @@ func TestProbesShared(t *testing.T) {
 		from          string
 		slots, status int
 	}{{"192.0.2.1:1", maxProbes / 4, 429}, {"192.0.2.2:1", maxProbes / 4, 429}, {"[2001:db8::1]:1", maxProbes / 4, 429},
-		{"[2001:db8:1::1]:1", maxProbes / 4, 429}, {"192.0.2.3:1", 0, 503}} {
+		{"[2001:db8:1::1]:1", maxProbes / 4, 429}, {"192.0.2.3:1", maxProbes / 5, 503}} {
 		slots, status := 0, probe(c.from)
 		for ; status == 0 && slots < maxProbes; status = probe(c.from) {
 			slots++

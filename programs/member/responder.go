@@ -38,9 +38,6 @@ type OCSPConfig struct {
 	// "revoked" as RFC 6960 section 2.2 allows.
 	NonIssued string `json:"non_issued,omitempty"`
 
-	// UnknownRate limits the "unknown" answers per second. The default is 200.
-	UnknownRate int `json:"unknown_rate,omitempty"`
-
 	// Answers is the number of signed answers to cache, at about 220 bytes each. The default is 1,048,576.
 	Answers int `json:"answers,omitempty"`
 
@@ -77,8 +74,8 @@ func (c *OCSPConfig) check(dir string) (err error) {
 	if c.NonIssued != "" && c.NonIssued != "unknown" && c.NonIssued != "revoked" {
 		return fmt.Errorf("non_issued: %q must be unknown or revoked", c.NonIssued)
 	}
-	if c.UnknownRate < 0 || c.Answers < 0 {
-		return errors.New("unknown_rate and answers must not be negative")
+	if c.Answers < 0 {
+		return errors.New("answers must not be negative")
 	}
 	for i, path := range c.Paths {
 		if !strings.HasPrefix(path, "/") {
@@ -279,7 +276,6 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 		Issuers:        issuers,
 		ExtendedRevoke: r.cfg.ocsp.NonIssued == "revoked",
 		ArchiveCutoff:  r.genesisTime,
-		UnknownRate:    r.cfg.ocsp.UnknownRate,
 		Answers:        r.cfg.ocsp.Answers,
 		NoUnknown:      r.cfg.replica != nil,
 		Staleness:      r.cfg.ocsp.staleness,

@@ -3,11 +3,7 @@ package operator
 import (
 	"bytes"
 	"context"
-	"crypto/hmac"
-	"crypto/rand"
-	"crypto/sha256"
 	"crypto/x509"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +22,6 @@ import (
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/ocsp/ocsppath"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
@@ -63,13 +58,11 @@ type ocspRelay struct {
 	slots   *share.Slots
 	checker *ocspChecker
 	env     *component.Env
-	secret  string // keeps the nodes from guessing the address behind a label
 }
 
 func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
 	relay := &ocspRelay{
 		env:     env,
-		secret:  rand.Text(),
 		checker: &ocspChecker{cas: c, journal: env.Issuer, mirror: env.Mirror, now: env.Now},
 		slots:   share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace),
 	}
@@ -146,7 +139,7 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 		}
 		ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 		defer cancel()
-		return askOCSP(r.WithContext(ctx), nodes[node], body, o.label(r))
+		return askOCSP(r.WithContext(ctx), nodes[node], body)
 	}) {
 		switch got := a.Value.body; {
 		case a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse):
@@ -174,14 +167,6 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 		}
 	}
 	return fallback
-}
-
-// label returns the value of ocsp.RelayedFor for a request's client. It changes every minute, because the nodes may
-// belong to other organisations, which should not be able to collect what one client asks about.
-func (o *ocspRelay) label(r *http.Request) string {
-	mac := hmac.New(sha256.New, []byte(o.secret))
-	fmt.Fprintln(mac, share.Client(r.RemoteAddr), o.env.Now().Unix()/60)
-	return hex.EncodeToString(mac.Sum(nil)[:8])
 }
 
 // signer returns the member that has signed a response which is not invalid.
@@ -220,7 +205,7 @@ type relayed struct {
 }
 
 // askOCSP passes a request on to a client's only node.
-func askOCSP(r *http.Request, node *client.Client, body []byte, label string) (relayed, error) {
+func askOCSP(r *http.Request, node *client.Client, body []byte) (relayed, error) {
 	path := ocspPath
 	if r.Method == http.MethodGet {
 		path = r.URL.EscapedPath()
@@ -230,7 +215,6 @@ func askOCSP(r *http.Request, node *client.Client, body []byte, label string) (r
 		return relayed{}, err
 	}
 	req.Header.Set("Content-Type", "application/ocsp-request")
-	req.Header.Set(ocsp.RelayedFor, label)
 	resp, err := node.HTTP().Do(req)
 	if err != nil {
 		return relayed{}, err

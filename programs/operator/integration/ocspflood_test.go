@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"crypto/x509"
+	"fmt"
 	"io"
 	"math/big"
 	"net"
@@ -17,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
-// TestRelayedFloodLeavesUnknownAnswers checks that one client cannot use up the unknown answers that a node gives to a
-// service. The others would get tryLater for a certificate that was never published, and some clients accept that.
+// TestRelayedFloodLeavesUnknownAnswers checks that clients cannot use up the unknown answers of a service. The others
+// would get tryLater for a certificate that was never published, and some clients accept that.
 func TestRelayedFloodLeavesUnknownAnswers(t *testing.T) {
 	op := operatorstest.StartOn(t, devnettest.Start(t, 1), func(*operator.Config) {}).OpOne
 	issuer := op.Env.Issuer.Chain()[0]
@@ -39,8 +40,12 @@ func TestRelayedFloodLeavesUnknownAnswers(t *testing.T) {
 		return requests
 	}
 	testkit.Eventually(t, "the first answer", func() bool { return answered("127.0.0.1", 1) == 1 })
-	flooded := answered("127.0.0.66", 2000)
-	if got := answered("127.0.0.2", 50); got != 50 {
-		t.Errorf("after one client had %d answers, another got %d of 50", flooded, got)
+	for host := range 8 {
+		answered(fmt.Sprint("127.0.0.", 66+host), 300)
+	}
+	for _, from := range []string{"127.0.0.2", "127.0.0.66"} {
+		if got := answered(from, 50); got != 50 {
+			t.Errorf("after the flood, %s got %d of 50 answers", from, got)
+		}
 	}
 }
