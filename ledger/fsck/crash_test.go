@@ -34,29 +34,21 @@ func TestCrashLeavesNoDifference(t *testing.T) {
 	if err := node.Init(nodetest.Config(c, mem, &ledgertest.Clock{})); err != nil {
 		t.Fatal(err)
 	}
-	d := newDir(c, mem)
-	notes := map[string]int{}
+	// The hook only copies the disk. If it also checked the copies, the leader might take its disk for hung.
+	type crash struct {
+		before ledgertest.Op
+		kept   int // percent of the unsynced data
+		disk   *vfs.MemFS
+	}
+	var crashes []crash
 	hook := &ledgertest.HookFS{FS: mem}
 	hook.Before = func(op ledgertest.Op) error {
 		if op.N%every != 0 {
 			return nil
 		}
 		for _, kept := range []int{0, 100, rng.IntN(100)} {
-			d.fs = mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
-			findings, _ := d.check(t)
-			if fsck.Differs(findings) && !opens(d.fs) {
-				// Pebble itself does not survive if only one of two names in the same directory sync is lost.
-				notes["index lost by Pebble"]++
-				continue
-			}
-			for _, f := range findings {
-				if !f.Note {
-					t.Errorf("seed %d: crash before step %d (%s %s), %d%% kept: %v",
-						seed, op.N, op.Kind, op.Path, kept, f)
-				}
-				what, _, _ := strings.Cut(f.What, " ")
-				notes[strings.TrimRight(f.Path, "0123456789")+" "+what]++
-			}
+			disk := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
+			crashes = append(crashes, crash{before: op, kept: kept, disk: disk})
 		}
 		return nil
 	}
@@ -64,6 +56,27 @@ func TestCrashLeavesNoDifference(t *testing.T) {
 	for _, part := range [][]nodetest.Submission{workload(c)[:4], workload(c)[4:]} {
 		run(t, c, hook, clock, part)
 		clock.Advance(time.Second)
+	}
+
+	d := newDir(c, mem)
+	notes := map[string]int{}
+	for _, crash := range crashes {
+		d.fs = crash.disk
+		findings, _ := d.check(t)
+		if fsck.Differs(findings) && !opens(d.fs) {
+			// Pebble itself does not survive if only one of two names in the same directory sync is lost.
+			notes["index lost by Pebble"]++
+			continue
+		}
+		for _, f := range findings {
+			if !f.Note {
+				op := crash.before
+				t.Errorf("seed %d: crash before step %d (%s %s), %d%% kept: %v",
+					seed, op.N, op.Kind, op.Path, crash.kept, f)
+			}
+			what, _, _ := strings.Cut(f.What, " ")
+			notes[strings.TrimRight(f.Path, "0123456789")+" "+what]++
+		}
 	}
 	t.Logf("%d steps; notes: %v", hook.Steps(), notes)
 }

@@ -71,9 +71,7 @@ func run(t testing.TB, c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Cl
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A hook in fs may hold up a write for so long that the leader takes its disk for hung and begins a new term.
-	client := nodetest.Resending{Ledger: n}
-	if err := nodetest.Run(t.Context(), client, work, func(nodetest.Acked, ledger.Head) {}); err != nil {
+	if err := nodetest.Run(t.Context(), n, work, func(nodetest.Acked, ledger.Head) {}); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Close(); err != nil {

@@ -133,11 +133,19 @@ func TestCrashEverywhere(t *testing.T) {
 	mustInit(t, c, mem)
 	var mu sync.Mutex // guards the oracle; acquired after the file system's lock
 	o := &nodetest.Oracle{C: c}
+	// The hook only copies the disk, and the copies are checked after the workload. A hook that checked them would hold
+	// up each write for seconds on a busy machine. The leader would then give up term after term, and never finish.
+	type crash struct {
+		before ledgertest.Op
+		kept   int // percent of the unsynced data
+		disk   vfs.FS
+		known  *nodetest.Oracle
+	}
+	var crashes []crash
 	hook := &ledgertest.HookFS{FS: mem}
-	checked := 0
 	hook.Before = func(op ledgertest.Op) error {
 		// A sample always has the moments at which entries become durable, because nothing may refer to them earlier.
-		if t.Failed() || op.N%every != 0 && (op.Kind != "sync" || !strings.Contains(op.Path, "/log/")) {
+		if op.N%every != 0 && (op.Kind != "sync" || !strings.Contains(op.Path, "/log/")) {
 			return nil
 		}
 		mu.Lock()
@@ -150,12 +158,8 @@ func TestCrashEverywhere(t *testing.T) {
 			ways = ways[:2]
 		}
 		for _, kept := range ways {
-			clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
-			if err := checkRecovery(c, clone, known, op.N); err != nil {
-				t.Errorf("crash before step %d (%s %s), %d%% of unsynced data kept: %v",
-					op.N, op.Kind, op.Path, kept, err)
-			}
-			checked++
+			disk := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
+			crashes = append(crashes, crash{before: op, kept: kept, disk: disk, known: known})
 		}
 		return nil
 	}
@@ -163,8 +167,7 @@ func TestCrashEverywhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The hook holds up each write for three recoveries, so the leader may take its disk for hung and begin a new term.
-	err = nodetest.Run(t.Context(), nodetest.Resending{Ledger: n}, workload(c), func(a nodetest.Acked, h ledger.Head) {
+	err = nodetest.Run(t.Context(), n, workload(c), func(a nodetest.Acked, h ledger.Head) {
 		mu.Lock()
 		defer mu.Unlock()
 		o.Acked = append(o.Acked, a)
@@ -175,7 +178,14 @@ func TestCrashEverywhere(t *testing.T) {
 	if err := errors.Join(err, n.Close()); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%d steps, %d crashes", hook.Steps(), checked)
+	for _, crash := range crashes {
+		op := crash.before
+		if err := checkRecovery(c, crash.disk, crash.known, op.N); err != nil {
+			t.Fatalf("crash before step %d (%s %s), %d%% of unsynced data kept: %v",
+				op.N, op.Kind, op.Path, crash.kept, err)
+		}
+	}
+	t.Logf("%d steps, %d crashes", hook.Steps(), len(crashes))
 }
 
 // checkRecovery opens a node after a crash, and checks it against the oracle and with fsck.

@@ -169,19 +169,6 @@ type Ledger interface {
 	ledger.Submitter
 }
 
-// Resending sends a submission again while the member is busy, as a client does.
-type Resending struct{ Ledger }
-
-// Submit returns the first answer other than ledger.ErrBusy, or the last answer when ctx ends.
-func (r Resending) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
-	for again := time.Tick(100 * time.Millisecond); ; <-again {
-		result, err := r.Ledger.Submit(ctx, submission)
-		if ctx.Err() != nil || !errors.Is(err, ledger.ErrBusy) {
-			return result, err
-		}
-	}
-}
-
 // Run submits a workload, and calls note for each acknowledgement. It skips rejected submissions, and stops at any
 // other error.
 func Run(ctx context.Context, n Ledger, work []Submission, note func(Acked, ledger.Head)) error {
