@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// This file is the model. It restates docs/guides/factory/lifecycle.md and docs/guides/operator/independent.md, and
-// imports none of the code that it checks.
+// This file is the model. It restates docs/guides/factory/lifecycle.md, and independent.md and compromise.md in
+// docs/guides/operator. It imports none of the code that it checks.
 
 type status int
 
@@ -50,6 +50,8 @@ type certificate struct {
 	operator string   // empty for an identity
 	sources  []source // the keys, CAs, batches and organisations whose bulk revocation covers it
 	imported bool     // the private channel has it
+
+	predecessor *certificate // the operator certificate that it renews, or nil
 
 	own         status // apart from its device
 	suspendedBy party
@@ -144,6 +146,53 @@ func (c *certificate) set(to status, by party) {
 	}
 	c.own = to
 	c.suspendedBy = by
+}
+
+// enrolment returns the first certificate in the chain of renewals that leads to c.
+func (c *certificate) enrolment() *certificate {
+	for c.predecessor != nil {
+		c = c.predecessor
+	}
+	return c
+}
+
+// fullFamily is the number of certificates of one enrolment from which a renewal must make room.
+const fullFamily = 8
+
+// family counts the operator certificates that go back to the same enrolment as c. An identity has none.
+func (d *device) family(c *certificate) (all, unrevoked int) {
+	for _, other := range d.issued {
+		if other.enrolment() != c.enrolment() {
+			continue
+		}
+		all++
+		if other.own != revoked {
+			unrevoked++
+		}
+	}
+	return all, unrevoked
+}
+
+// issue adds an operator certificate that was requested with another certificate. In a full family, that supersedes
+// the oldest predecessor of the other one. If there is none, the service must refuse, and issue returns false.
+func (d *device) issue(c, with *certificate) bool {
+	if _, unrevoked := d.family(with); unrevoked >= fullFamily {
+		var oldest *certificate
+		for p := with.predecessor; p != nil; p = p.predecessor {
+			if p.own != revoked {
+				oldest = p
+			}
+		}
+		if oldest == nil {
+			return false
+		}
+		oldest.own = revoked
+	}
+	if with.operator != "" {
+		c.predecessor = with
+	}
+	d.issued = append(d.issued, c)
+	return true
 }
 
 // follow makes it permanent that operator certificates are revoked with their device. It runs after every step.

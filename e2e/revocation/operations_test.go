@@ -303,6 +303,9 @@ func enrol(w *world, d *device) string {
 	if d.foreign != nil {
 		key = devnettest.NewKey(w.t)
 	}
+	if all, unrevoked := d.family(with); all >= fullFamily && unrevoked < all && with.valid() {
+		return "" // The service might or might not have learnt by now that a revocation has made room.
+	}
 	service := w.service(d.holder)
 	client, err := service.Env.Issuer.Authenticate(w.t.Context(), with.Certificate)
 	if err != nil {
@@ -335,7 +338,9 @@ func enrol(w *world, d *device) string {
 	if d.foreign == nil && (d.activation == none || d.activation == revoked) {
 		d.activate(rec.ActivationIndex, false)
 	}
-	d.issued = append(d.issued, c)
+	if !d.issue(c, with) {
+		w.fail(d, "the service has renewed entry %d, although its enrolment has no room", with.index)
+	}
 	return fmt.Sprintf("entry %d with entry %d, for the identity key: %t", c.index, with.index, key == d.key)
 }
 
