@@ -234,7 +234,16 @@ func TestRaftUncommittedEntriesAreBounded(t *testing.T) {
 	if err := send(raft.LogNoop, nil); err != nil {
 		t.Errorf("a new leader's first entries after them: %v", err)
 	}
-	c.start("ca-b", "ca-c")
+
+	// Nobody was elected in term 2, so ca-b and ca-c could still elect a leader in it. Raft would then take that
+	// leader's entries for those above, and only package commit recovers from that. So ca-b must leave the term first.
+	c.start("ca-b")
+	toB, fromC := c.impersonate("ca-c", "ca-b")
+	laterTerm := raft.AppendEntriesRequest{RPCHeader: fromC, Term: 3}
+	if err := toB.AppendEntries("ca-b", "ca-b", &laterTerm, new(raft.AppendEntriesResponse)); err != nil {
+		t.Fatal(err)
+	}
+	c.start("ca-c")
 	c.order("ca-a")
 	c.checkSameSequence()
 }
