@@ -59,10 +59,10 @@ type target struct {
 
 func newSite(t *testing.T, key crypto.Signer) *site {
 	t.Helper()
-	now := time.Now()
 	s := &site{
-		source:    newLedger(t, now.Add(-20*time.Second)),
-		revokedAt: now.Add(-72 * time.Hour).UTC().Truncate(time.Second),
+		source: newLedger(t, time.Now().Add(-20*time.Second)),
+		// The day has one digit, which openssl pads with a space and ocsptool with a zero.
+		revokedAt: time.Date(2026, time.March, 5, 6, 7, 8, 0, time.UTC),
 	}
 	cert := responderCertificate(t, key)
 	r := responder(t, s.source, func(c *Config) { c.Key, c.Certificate, c.Prefix = key, cert, "/ocsp" })
@@ -268,7 +268,7 @@ func TestPeerOCSPTool(t *testing.T) {
 						t.Errorf("%s %s: status %v\n%s", c.name, nonce, m, out)
 					}
 					if c.status == "revoked" &&
-						!strings.Contains(out, "Revocation time: "+s.revokedAt.Format("Mon Jan _2 15:04:05 UTC 2006")) {
+						!strings.Contains(out, "Revocation time: "+s.revokedAt.Format("Mon Jan 02 15:04:05 UTC 2006")) {
 						t.Errorf("%s %s: revocation time\n%s", c.name, nonce, out)
 					}
 				}
