@@ -11,4 +11,7 @@ var recallBugs = []bug{
 	{"revival-unasked", "admins who countersign a batch revive no device unawares",
 		"programs/cli/batch/submit.go", []edit{{"if len(s.Signers) == 1 {", "if true {"}},
 		"programs/cli/integration", "TestAdminsDoNotReviveUnawares"},
+	{"report-withheld", "one node cannot keep the report of a leaked key from the others",
+		"programs/cli/cert/revokekey.go", []edit{{"if !already {", "if true {"}},
+		"programs/cli/integration", "TestNodeCannotWithholdReport"},
 }

@@ -353,7 +353,9 @@ func reportLeak(w *world, d *device) string {
 	c := pick(w, known...)
 	out, ok := w.run("cert revoke --yes --signer %s", w.writeKey("found.key", c.key))
 	if c.key == d.key {
-		if !ok {
+		// A report that has nothing left to revoke gets no log entry, so it may lack a proof. See limits.md.
+		repeated := d.blocklisted && !d.independent && strings.Contains(out, "already-revoked")
+		if !ok && !repeated {
 			w.fail(d, "the report of the key has failed:\n%s", out)
 		}
 		d.blocklist(self)

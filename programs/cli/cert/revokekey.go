@@ -54,7 +54,9 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 	}
 	out := cli.TextOut(cmd.OutOrStdout(), asJSON)
 	reported := false
+	var verified string // the line that reports a verified revocation
 	worst := cli.ExitNoNode
+answers:
 	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
 		if asJSON && w.Err == nil {
 			result := keyResult{
@@ -78,8 +80,12 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 			if w.Device != "" {
 				proved += "; its device " + w.Device
 			}
-			_, err := fmt.Fprintf(out, "revoked  %s  key %x and all its certificates, %s\n", path, key.KeyID(), proved)
-			return err // The revocation is on the log, so the other nodes do not matter.
+			verified = fmt.Sprintf("revoked  %s  key %x and all its certificates, %s", path, key.KeyID(), proved)
+			// An earlier revocation may have spared something, such as an independent activation. The other nodes
+			// therefore matter until the report itself is on the log.
+			if !already {
+				break answers
+			}
 		case w.Took() && already:
 			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)",
 				path, key.KeyID(), w.Node)
@@ -91,7 +97,7 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 		case w.Err == nil:
 			fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", path, w.Code, w.Code, reason.Of(w.Code).Sentence)
 			worst = cli.ExitNo
-		case reported && errors.Is(w.Err, context.Canceled):
+		case (reported || verified != "") && errors.Is(w.Err, context.Canceled):
 			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted",
 				w.Node, cli.OthersWait)
 		default:
@@ -99,6 +105,10 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 			code, _ := cli.ExitCode(w.Err)
 			worst = min(worst, code) // A node's answer outranks another node's silence.
 		}
+	}
+	if verified != "" {
+		_, err := fmt.Fprintln(out, verified)
+		return err
 	}
 	if reported {
 		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it, and to check whether the device has moved to another key")
