@@ -1,9 +1,9 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -27,12 +27,22 @@ func NewCompromise(key ledger.Signer, spki []byte, now time.Time) *Compromise {
 	return out
 }
 
-// RevokeKey revokes a key and all its certificates. It needs only the key's own signature. The verdict is verified
-// against the transaction's log entry, or against a status proof if the key was revoked already.
+// Reported is a node's answer to a [Compromise].
+type Reported struct {
+	ledger.Verdict
+	// Verified is set if the log contains this report with that verdict, or an earlier report by the same key.
+	Verified bool
+}
+
+// RevokeKey revokes a key and all its certificates. It needs only the key's own signature.
+//
+// A report that has nothing left to revoke usually gets no log entry, and the verdict is then reason.AlreadyRevoked. A
+// node that drops the report can say the same. That verdict is therefore unverified, unless a status proof shows that
+// the key has reported itself before.
 //
 // A client without a trust policy verifies neither the verdict nor the channel id. A node that reports a false channel
 // id gains only a truthful revocation of the key on that other channel.
-func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict, error) {
+func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (Reported, error) {
 	change := ledger.StatusChange{
 		Action: ledger.Revoke,
 		Scope:  ledger.ScopeKey,
@@ -48,7 +58,7 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 	}
 	id, err := channel(ctx)
 	if err != nil {
-		return ledger.Verdict{}, err
+		return Reported{}, err
 	}
 	bodies := [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
 	res, err := withExpiry(of.now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
@@ -59,33 +69,50 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 		}
 		return send(ctx, sub)
 	})
-	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked && (c.Trust() == nil || of.proved(ctx, c)) {
-		return ledger.Verdict{Code: code}, nil
+	verifies := c.Trust() != nil
+	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked {
+		verified := verifies && c.provesReport(ctx, change.Target)
+		return Reported{Verdict: ledger.Verdict{Code: code}, Verified: verified}, nil
 	}
 	if err != nil {
-		return ledger.Verdict{}, err
+		return Reported{}, err
 	}
-	return res.Verdicts[0], nil
+	return Reported{Verdict: res.Verdicts[0], Verified: verifies}, nil
 }
 
-// proved reports whether a status proof shows that the key is revoked as compromised. A revoked device gets no log
-// entry for a repeated report, so the node's refusal proves nothing by itself.
-func (of *Compromise) proved(ctx context.Context, c *Client) bool {
+// provesReport reports whether a status proof shows that a key has reported its own compromise. A revocation by
+// anybody else does not count, because it can spare an independent activation and other organisations' certificates.
+func (c *Client) provesReport(ctx context.Context, key ledger.Hash) bool {
 	ctx = WithAnnounced(ctx) // A status proof decides.
 	get := record.GetterOf(ctx, c)
-	key := of.key.KeyID()
 	unproven, _ := record.UnprovenIDs(get, key) // The records only say where to look.
-	for _, id := range append([]ledger.Hash{key}, unproven...) {
-		if k, _ := record.ReadKey(get, id); k != nil && len(k.Certificates) > 0 {
-			index := k.Certificates[len(k.Certificates)-1].LogIndex
-			statuses, _ := c.VerifiedStatuses(ctx, []uint64{index}, 0)
-			if s := statuses[index]; s != nil && s.Change != nil && s.Change.Reason == ledger.KeyCompromise &&
-				(s.Change.Target == key || bytes.Equal(s.Change.SPKI, of.spki)) {
+	ids := append([]ledger.Hash{key}, unproven...)
+	for _, id := range ids {
+		k, _ := record.ReadKey(get, id)
+		if k == nil || len(k.Certificates) == 0 {
+			continue
+		}
+		indexes := []uint64{k.Certificates[len(k.Certificates)-1].LogIndex}
+		if k.Activation != nil {
+			indexes = append(indexes, k.Activation.LogIndex) // The report may have found nothing else to end.
+		}
+		statuses, _ := c.VerifiedStatuses(ctx, indexes, 0)
+		for _, s := range statuses {
+			if s == nil || s.Change == nil || s.By != ledger.BySelf {
+				continue
+			}
+			if namesCompromise(s.Change) && slices.Contains(ids, s.Change.Target) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// namesCompromise reports whether a status change revokes its target's key as compromised.
+func namesCompromise(change *ledger.StatusChange) bool {
+	return change.Action == ledger.Revoke && change.Reason == ledger.KeyCompromise &&
+		change.Scope != ledger.ScopeCustody
 }
 
 func (c *Client) unverifiedChannel(ctx context.Context) (ledger.Hash, error) {

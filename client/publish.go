@@ -450,6 +450,9 @@ func (c *Client) Change(
 	res, err := c.Operate(ctx, bodies, ledger.EachAlone, now, signers...)
 	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked && len(changes) == 1 && changes[0].SPKI != nil {
 		// A revoked device gets no log entry for a repeated revocation, so only the status can confirm the refusal.
+		if namesCompromise(&changes[0].StatusChange) && !c.provesReport(ctx, ledger.Sum(changes[0].SPKI)) {
+			return nil, reason.New(code, "a node says that this report has nothing left to revoke, but it may have dropped the report; run \"quorate cert revoke --signer KEY\" without a certificate, which asks every node")
+		}
 		s, _ := c.VerifiedStatuses(ctx, []uint64{changes[0].Of}, 0)
 		if status := s[changes[0].Of]; status != nil && status.Status == ledger.Revoked {
 			return []Changed{{Code: code, Status: status}}, nil

@@ -12,6 +12,9 @@ var recallBugs = []bug{
 		"programs/cli/batch/submit.go", []edit{{"if len(s.Signers) == 1 {", "if true {"}},
 		"programs/cli/integration", "TestAdminsDoNotReviveUnawares"},
 	{"report-withheld", "one node cannot keep the report of a leaked key from the others",
-		"programs/cli/cert/revokekey.go", []edit{{"if !already {", "if true {"}},
+		"programs/cli/cert/revokekey.go", []edit{{"w.Took() && w.Verified:", "w.Took():"}},
+		"programs/cli/integration", "TestNodeCannotWithholdReport"},
+	{"dropped-report-verified", "a vendor's revocation does not count as proof of a key's own report",
+		"client/compromise.go", []edit{{" || s.By != ledger.BySelf", ""}},
 		"programs/cli/integration", "TestNodeCannotWithholdReport"},
 }

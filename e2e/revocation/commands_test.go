@@ -342,7 +342,7 @@ func certRevokeFile(w *world, d *device) string {
 }
 
 // reportLeak lets a key of the device report its own compromise. It prefers keys with revoked certificates, whose
-// dates of revocation must stay.
+// dates of revocation must stay. The report first goes to a node that drops it, and then to an honest one.
 func reportLeak(w *world, d *device) string {
 	known := slices.DeleteFunc(w.certificatesOf(d), func(c *certificate) bool {
 		return c.operator != "" || c.own != revoked
@@ -351,11 +351,18 @@ func reportLeak(w *world, d *device) string {
 		return ""
 	}
 	c := pick(w, known...)
-	out, ok := w.run("cert revoke --yes --signer %s", w.writeKey("found.key", c.key))
+	report := "cert revoke --yes --signer " + w.writeKey("found.key", c.key)
+	dishonest := w.dishonestNode()
+	defer dishonest.Close()
+	claim, claimCode := w.runAt(dishonest.URL, report)
+	out, code := w.runAt(w.Nodes[0], report)
+	if claimCode == 0 && !strings.Contains(out, "already revoked") {
+		w.fail(d, "a report that a node had dropped counted as verified:\n%s\nAn honest node then gave:\n%s", claim, out)
+	}
 	if c.key == d.key {
 		// A report that has nothing left to revoke gets no log entry, so it may lack a proof. See limits.md.
-		repeated := d.blocklisted && !d.independent && strings.Contains(out, "already-revoked")
-		if !ok && !repeated {
+		unproved := code == 3 && d.blocklisted && !d.independent && strings.Contains(out, "already revoked")
+		if code != 0 && !unproved {
 			w.fail(d, "the report of the key has failed:\n%s", out)
 		}
 		d.blocklist(self)

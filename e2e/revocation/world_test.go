@@ -12,6 +12,9 @@ import (
 	"fmt"
 	"log/slog"
 	mathrand "math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,6 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/client/relay"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/gateway"
+	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
@@ -233,14 +237,38 @@ func (w *world) vote(op ledger.Op, args any) uint64 {
 // run runs the real binary, and returns its output and whether it exited with 0. Only 0 and 1 are results.
 func (w *world) run(format string, args ...any) (output string, ok bool) {
 	w.t.Helper()
-	cmd := exec.Command("quorate", strings.Fields(fmt.Sprintf(format, args...))...)
+	command := fmt.Sprintf(format, args...)
+	out, code := w.runAt(w.Nodes[0], command)
+	if code > 1 {
+		w.t.Fatalf("quorate %s: exit code %d\n%s", command, code, out)
+	}
+	return out, code == 0
+}
+
+// runAt runs the real binary against a node, and returns its output and its exit code.
+func (w *world) runAt(node, command string) (output string, code int) {
+	w.t.Helper()
+	cmd := exec.Command("quorate", strings.Fields(command)...)
 	cmd.Dir = w.dir
-	cmd.Env = append(os.Environ(), "QUORATE_NODE="+w.Nodes[0], "QUORATE_POLICY="+w.Policy)
+	cmd.Env = append(os.Environ(), "QUORATE_NODE="+node, "QUORATE_POLICY="+w.Policy)
 	out, err := cmd.CombinedOutput()
-	if exit, exited := errors.AsType[*exec.ExitError](err); err != nil && (!exited || exit.ExitCode() != 1) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || !exit.Exited()) {
 		w.t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
-	return string(out), err == nil
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+// dishonestNode starts a node that drops every transaction, and says that its target is already revoked. It answers
+// all other requests truthfully, so it can prove any earlier revocation.
+func (w *world) dishonestNode() *httptest.Server {
+	proxy := testkit.Proxy(testkit.Must(url.Parse(w.Nodes[0])))
+	return httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/transactions") {
+			problem.Write(out, reason.New(reason.AlreadyRevoked, ""))
+			return
+		}
+		proxy.ServeHTTP(out, r)
+	}))
 }
 
 func (w *world) mustRun(format string, args ...any) string {

@@ -21,7 +21,7 @@ const OthersWait = 5 * time.Second
 // KeyRevocationResult is one node's answer to a key that revokes itself.
 type KeyRevocationResult struct {
 	Node string
-	ledger.Verdict
+	client.Reported
 	Device string // a note if the device is proved to have moved to another key
 	Err    error
 }
@@ -63,7 +63,7 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 		for _, c := range c.Each() {
 			out = append(out, func(ctx context.Context) KeyRevocationResult {
 				w := KeyRevocationResult{Node: client.RedactURL(c.Nodes().URLs()[0])}
-				w.Verdict, w.Err = c.RevokeKey(ctx, of)
+				w.Reported, w.Err = c.RevokeKey(ctx, of)
 				if w.Took() {
 					w.Device = describeRekeyed(ctx, c, key, w.LogIndex)
 				}
@@ -97,12 +97,13 @@ func (r *Remote) revokeUnverified(ctx context.Context, node string, of *client.C
 		w.Err = err
 		return w
 	}
-	w.Verdict, w.Err = c.RevokeKey(ctx, of)
+	w.Reported, w.Err = c.RevokeKey(ctx, of)
 	return w
 }
 
 // RevokeOnAllNodes runs all revokers concurrently and yields the answers as they arrive. It cancels the remaining ones
-// [OthersWait] after the first acceptance.
+// [OthersWait] after the first acceptance. The answer that the key is already revoked is no acceptance, because a node
+// that drops the report could otherwise cut off a slow one.
 func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRevocationResult] {
 	return func(yield func(KeyRevocationResult) bool) {
 		ctx, giveUp := context.WithCancel(ctx)
@@ -125,7 +126,7 @@ func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRe
 		}()
 		var rest *time.Timer
 		for w := range results {
-			if rest == nil && w.Took() {
+			if rest == nil && w.Err == nil && w.Code == reason.Accepted {
 				rest = time.AfterFunc(OthersWait, giveUp)
 				defer rest.Stop()
 			}

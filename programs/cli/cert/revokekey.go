@@ -24,8 +24,15 @@ so a script must check that its list of certificates is not empty. Anyone who ha
 node's URL. The key is revoked on the channel of each node. The command contacts all nodes at once, and waits at
 most 5 seconds for the others after one has accepted.
 
-With --policy the command verifies the revocation on one channel, and exits with 0. Without it, the nodes' answers are
-unverified, and the exit code is 3 even if the key was revoked. A refusal has exit code 1.`
+With --policy the command works on one channel, and exits with 0 if it has verified that the key's own report is on the
+log. Exit code 3 means that it has only a node's word that the key is revoked. That is always so without --policy, and
+also if somebody else has revoked the key and the report has nothing left to do. A refusal has exit code 1.`
+
+// These hints explain exit code 3.
+const (
+	hintNoPolicy = "a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it, and to check whether the device has moved to another key"
+	hintNoProof  = "a node says that the report has nothing left to revoke. Exit code 3 means that no proof shows this. A node that drops the report would say the same, so name the nodes of several members"
+)
 
 // keyResult is the JSON form of one node's answer to a key that revokes itself.
 type keyResult struct {
@@ -64,31 +71,29 @@ answers:
 				Key:      fmt.Sprintf("%x", key.KeyID()),
 				Node:     w.Node,
 				Verdict:  wire.Verdict{Code: w.Code, Reason: w.Code.String()},
-				Verified: w.Took() && r.Policy != "",
+				Verified: w.Took() && w.Verified,
 				Detail:   w.Device,
 			}
 			if err := json.NewEncoder(cmd.OutOrStdout()).Encode(result); err != nil {
 				return err
 			}
 		}
-		switch already := w.Code == reason.AlreadyRevoked; {
-		case w.Took() && r.Policy != "":
-			proved := fmt.Sprintf("verified at log index %d", w.LogIndex)
-			if already {
-				proved = "already revoked (verified)"
-			}
-			if w.Device != "" {
-				proved += "; its device " + w.Device
-			}
-			verified = fmt.Sprintf("revoked  %s  key %x and all its certificates, %s", path, key.KeyID(), proved)
-			// An earlier revocation may have spared something, such as an independent activation. The other nodes
-			// therefore matter until the report itself is on the log.
-			if !already {
-				break answers
-			}
+		device := ""
+		if w.Device != "" {
+			device = "; its device " + w.Device
+		}
+		already := w.Code == reason.AlreadyRevoked
+		switch {
+		case w.Took() && w.Verified && already:
+			// One report does a limited amount of work, so the other nodes must still get this one.
+			verified = fmt.Sprintf("revoked  %s  key %x, already revoked (verified)%s", path, key.KeyID(), device)
+		case w.Took() && w.Verified:
+			verified = fmt.Sprintf("revoked  %s  key %x and all its certificates, verified at log index %d%s",
+				path, key.KeyID(), w.LogIndex, device)
+			break answers
 		case w.Took() && already:
-			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)",
-				path, key.KeyID(), w.Node)
+			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)%s",
+				path, key.KeyID(), w.Node, device)
 			reported = true
 		case w.Took():
 			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)",
@@ -97,7 +102,7 @@ answers:
 		case w.Err == nil:
 			fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", path, w.Code, w.Code, reason.Of(w.Code).Sentence)
 			worst = cli.ExitNo
-		case (reported || verified != "") && errors.Is(w.Err, context.Canceled):
+		case reported && cmd.Context().Err() == nil && errors.Is(w.Err, context.Canceled):
 			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted",
 				w.Node, cli.OthersWait)
 		default:
@@ -111,7 +116,11 @@ answers:
 		return err
 	}
 	if reported {
-		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it, and to check whether the device has moved to another key")
+		hint := hintNoProof
+		if r.Policy == "" {
+			hint = hintNoPolicy
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "quorate:", hint)
 		return cli.Exit(cli.ExitUnknown)
 	}
 	if err := cmd.Context().Err(); err != nil {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -84,14 +85,16 @@ func TestKeyIsSentToAllAtOnce(t *testing.T) {
 	}
 }
 
-// TestHangingNodeIsGivenUp checks that the other nodes get only cli.OthersWait once one node has accepted.
+// TestHangingNodeIsGivenUp checks that the other nodes get only cli.OthersWait once one node has accepted. A
+// node cannot start that wait by saying that the key is already revoked.
 func TestHangingNodeIsGivenUp(t *testing.T) {
 	t.Parallel()
 	says := func(node string, after time.Duration, code reason.Code) cli.KeyRevoker {
 		return func(ctx context.Context) cli.KeyRevocationResult {
 			select {
 			case <-time.After(after):
-				return cli.KeyRevocationResult{Node: node, Verdict: ledger.Verdict{Code: code}}
+				verdict := ledger.Verdict{Code: code}
+				return cli.KeyRevocationResult{Node: node, Reported: client.Reported{Verdict: verdict}}
 			case <-ctx.Done():
 				return cli.KeyRevocationResult{Node: node, Err: ctx.Err()}
 			}
@@ -105,6 +108,7 @@ func TestHangingNodeIsGivenUp(t *testing.T) {
 			says("slow", time.Minute+cli.OthersWait/2, reason.AlreadyRevoked),
 			says("takes", time.Minute, reason.Accepted),
 			says("refuses", time.Second, reason.NotAuthenticated),
+			says("drops", 2*time.Second, reason.AlreadyRevoked),
 		}) {
 			word := w.Node
 			if w.Err != nil {
@@ -112,7 +116,7 @@ func TestHangingNodeIsGivenUp(t *testing.T) {
 			}
 			heard = append(heard, word)
 		}
-		if want := []string{"refuses", "takes", "slow", "hangs, given up"}; !slices.Equal(heard, want) {
+		if want := []string{"refuses", "drops", "takes", "slow", "hangs, given up"}; !slices.Equal(heard, want) {
 			t.Errorf("heard %q, want %q", heard, want)
 		}
 		if took := time.Since(began); took != time.Minute+cli.OthersWait {

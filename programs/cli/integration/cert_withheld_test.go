@@ -17,7 +17,7 @@ import (
 
 // TestNodeCannotWithholdReport lets a node drop the report of a leaked key, and answer first that the key is already
 // revoked. The node can prove that, because the vendor has revoked the key. But the device's independent activation
-// ends only with the key's own report, so that must still reach the honest node.
+// ends only with the key's own report, so that must still reach the honest node. Until it has, no command may succeed.
 func TestNodeCannotWithholdReport(t *testing.T) {
 	t.Parallel()
 	n := devnettest.Start(t, 1)
@@ -35,16 +35,27 @@ func withholdReport(t *testing.T, n *devnettest.Net) {
 	l.want(0, "device activate --independent --key $D/first/key.pem $D/first/cert.pem"+operator)
 	l.want(0, "cert revoke --reason keyCompromise $ADMINS $D/first/cert.pem")
 
-	// The device's history is the last thing that the command reads from a node.
-	answered := make(chan struct{})
-	hasAnswered := sync.OnceFunc(func() { close(answered) })
 	proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
-	dishonest := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	dropping := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/transactions") {
 			problem.Write(w, reason.New(reason.AlreadyRevoked, ""))
 			return
 		}
 		proxy.ServeHTTP(w, r)
+	})
+	alone := httptest.NewServer(dropping)
+	defer alone.Close()
+	const report = "cert revoke --signer $D/first/key.pem"
+	const reportWithCertificate = report + " --reason keyCompromise $D/first/cert.pem"
+	l.nodes = alone.URL
+	l.want(3, report, "already revoked, reported by "+alone.URL+" (unverified)")
+	l.want(1, reportWithCertificate, "may have dropped the report")
+
+	// The device's history is the last thing that the command reads from a node.
+	answered := make(chan struct{})
+	hasAnswered := sync.OnceFunc(func() { close(answered) })
+	dishonest := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		dropping.ServeHTTP(w, r)
 		if strings.Contains(r.URL.Path, "/history/") {
 			hasAnswered()
 		}
@@ -60,5 +71,10 @@ func withholdReport(t *testing.T, n *devnettest.Net) {
 	defer honest.Close()
 
 	l.nodes = dishonest.URL + "," + honest.URL
-	l.want(0, "cert revoke --signer $D/first/key.pem", "verified at log index")
+	l.want(0, report, "verified at log index")
+
+	// The report has changed only the activation, whose status now proves it.
+	l.nodes = n.Nodes[0]
+	l.want(0, report, "already revoked (verified)")
+	l.want(0, reportWithCertificate, "already revoked")
 }
