@@ -122,6 +122,8 @@ func TestPostgresRestore(t *testing.T) {
 	s.run(`quorate backup monday.zip --config svc/quorate.json`, `use pg_dump`)
 	s.run(`(umask 077; pg_dump --format=custom --file=monday.dump "$DATABASE")`)
 	s.loseChanges()
+	// An instance notices at once only the loss of what it has seen. A request makes the second one read the database.
+	s.run(`curl -sS -d x $SECOND/.well-known/cmp`, `request-malformed`)
 	s.run(`pg_restore --clean --if-exists --single-transaction --no-owner --dbname="$DATABASE" monday.dump`)
 
 	s.run(`curl -sS -d x $SECOND/.well-known/cmp`, `database-restored`)
