@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // A Compromise is a report, signed by a key itself, that the key is compromised. It yields the same transaction for a
@@ -30,15 +32,18 @@ func NewCompromise(key ledger.Signer, spki []byte, now time.Time) *Compromise {
 // Reported is a node's answer to a [Compromise].
 type Reported struct {
 	ledger.Verdict
-	// Verified is set if the log contains this report with that verdict, or an earlier report by the same key.
+	// Verified is set if the log contains this report with that verdict, or an earlier, finished report by the key.
 	Verified bool
+	// Unfinished is set if the report was accepted, but some of the key's certificates may still be good.
+	Unfinished bool
 }
 
-// RevokeKey revokes a key and all its certificates. It needs only the key's own signature.
+// RevokeKey revokes a key and its certificates. It needs only the key's own signature. One report does a limited amount
+// of work, so while the result is Unfinished, the caller must call RevokeKey again with a new [Compromise].
 //
 // A report that has nothing left to revoke usually gets no log entry, and the verdict is then reason.AlreadyRevoked. A
 // node that drops the report can say the same. That verdict is therefore unverified, unless a status proof shows that
-// the key has reported itself before.
+// the key has finished a report before.
 //
 // A client without a trust policy verifies neither the verdict nor the channel id. A node that reports a false channel
 // id gains only a truthful revocation of the key on that other channel.
@@ -77,11 +82,52 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (Reported, error
 	if err != nil {
 		return Reported{}, err
 	}
-	return Reported{Verdict: res.Verdicts[0], Verified: verifies}, nil
+	out := Reported{Verdict: res.Verdicts[0], Verified: verifies}
+	if out.Code != reason.Accepted {
+		return out, nil
+	}
+	entry, err := c.reportEntry(ctx, out.LogIndex)
+	if err != nil {
+		return Reported{}, fmt.Errorf("reading the report's log entry: %w", err)
+	}
+	out.Unfinished, err = isUnfinished(entry)
+	if err != nil {
+		return Reported{}, err
+	}
+	return out, nil
 }
 
-// provesReport reports whether a status proof shows that a key has reported its own compromise. A revocation by
-// anybody else does not count, because it can spare an independent activation and other organisations' certificates.
+// reportEntry returns the encoded log entry of an accepted report. It is verified if the client has a trust policy.
+func (c *Client) reportEntry(ctx context.Context, index uint64) ([]byte, error) {
+	if c.Trust() == nil {
+		return awaitPublished(ctx, c, func() ([]byte, error) { return c.Entry(ctx, index) })
+	}
+	receipt, err := awaitPublished(ctx, c, func() ([]byte, error) { return c.Receipt(ctx, index) })
+	if err != nil {
+		return nil, err
+	}
+	proof, _, entry, err := verify.Entry(c.Following(ctx), receipt, nil)
+	if err != nil {
+		return nil, err
+	}
+	if proof.Index != index {
+		return nil, untrusted("a receipt of entry %d for entry %d", proof.Index, index)
+	}
+	return entry, nil
+}
+
+// isUnfinished reports whether the encoded log entry of a report says that it has left work for another one.
+func isUnfinished(entry []byte) (bool, error) {
+	e, err := ledger.ParseEntry(entry)
+	if err != nil || e.Op == nil {
+		return false, untrusted("the report's log entry is not an operation")
+	}
+	return e.Op.Effects.Unfinished, nil
+}
+
+// provesReport reports whether a status proof shows that a key has finished the report of its own compromise. A
+// revocation by anybody else does not count, because it can spare an independent activation and other organisations'
+// certificates.
 func (c *Client) provesReport(ctx context.Context, key ledger.Hash) bool {
 	ctx = WithAnnounced(ctx) // A status proof decides.
 	get := record.GetterOf(ctx, c)
@@ -101,7 +147,10 @@ func (c *Client) provesReport(ctx context.Context, key ledger.Hash) bool {
 			if s == nil || s.Change == nil || s.By != ledger.BySelf {
 				continue
 			}
-			if namesCompromise(s.Change) && slices.Contains(ids, s.Change.Target) {
+			if !namesCompromise(s.Change) || !slices.Contains(ids, s.Change.Target) {
+				continue
+			}
+			if unfinished, err := isUnfinished(s.Cause.Entry); err == nil && !unfinished {
 				return true
 			}
 		}

@@ -160,6 +160,10 @@ func (e *Effects) append(b []byte) []byte {
 		pairs++
 		b = append(fastcbor.AppendUint(b, 33), fastcbor.True)
 	}
+	if e.Unfinished {
+		pairs++
+		b = append(fastcbor.AppendUint(b, 34), fastcbor.True)
+	}
 	if pairs >= 24 { // The header would need a second byte. No operation has that many effects.
 		return append(b[:start], Encode(e)...)
 	}

@@ -136,6 +136,9 @@ type Effects struct {
 	// Overruled is set for a rekey whose new key inherits an activation that a quorum has made dependent again. Readers
 	// could not tell that from the new key's certificates, which the quorum's bulk revocation does not cover.
 	Overruled bool `cbor:"33,keyasint,omitempty"`
+	// Unfinished is set for a key's report of its compromise that has stopped at its limit of work. Some of the key's
+	// certificates may still be good, and the next report continues with those.
+	Unfinished bool `cbor:"34,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

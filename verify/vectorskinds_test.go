@@ -110,7 +110,7 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 		},
 		ServiceKey: &h, Unproven: true, Foreign: true, Serial: "ACME-1",
 		PrivateNames: []string{"nas"}, ChallengeOnly: true, Advance: &ledger.AdvanceEffect{LogIndex: 1, Time: 1},
-		Overruled: true,
+		Overruled: true, Unfinished: true,
 	}
 }
 

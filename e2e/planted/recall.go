@@ -17,4 +17,10 @@ var recallBugs = []bug{
 	{"dropped-report-verified", "a vendor's revocation does not count as proof of a key's own report",
 		"client/compromise.go", []edit{{" || s.By != ledger.BySelf", ""}},
 		"programs/cli/integration", "TestNodeCannotWithholdReport"},
+	{"long-report-cut-short", "a key's report is repeated until the log shows that no certificate is left",
+		"ledger/state/unproven.go", []edit{{"f.unfinishedReport = unfinished(u)", "f.unfinishedReport = false"}},
+		"programs/cli/integration", "TestLongReportIsFinished"},
+	{"unfinished-report-verified", "an unfinished report does not prove that the next one has nothing to do",
+		"client/compromise.go", []edit{{"err == nil && !unfinished", "err == nil || !unfinished"}},
+		"programs/cli/integration", "TestLongReportIsFinished"},
 }

@@ -85,7 +85,8 @@ type applier struct {
 	bill     bill             // of the current transaction
 	hashes   []ledger.Hash    // Merkle leaf hashes of the block's entries, in order
 
-	bulkRevocations []ledger.BulkRevocationEffect // the bulk revocations of the last operation
+	bulkRevocations  []ledger.BulkRevocationEffect // the bulk revocations of the last operation
+	unfinishedReport bool                          // the last operation stopped at maxBlocklisted
 
 	dryRun bool // only the results matter, and the writes are discarded
 }

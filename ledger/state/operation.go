@@ -84,6 +84,7 @@ func (val *validator) accept(op *operation) ([]byte, error) {
 	e := &op.Effects
 	e.Runs = append(e.Runs, op.consequences...)
 	e.BulkRevocations = val.fold.bulkRevocations
+	e.Unfinished = val.fold.unfinishedReport
 	if op.parsed.Op == ledger.OpIssue && len(op.consequences) > 1 {
 		e.Authority = ledger.ByLineKey // It replaces a certificate.
 	}
@@ -101,6 +102,7 @@ func (f *applier) apply(op *operation) error {
 		return fmt.Errorf("%w: entry %d changes a status, but its operation cannot", ErrBadEntries, op.at)
 	}
 	f.bulkRevocations = nil
+	f.unfinishedReport = false
 	if err := op.handler.apply(f, op, op.parsed.Args); err != nil {
 		return fmt.Errorf("applying log entry %d: %w", op.at, err)
 	}

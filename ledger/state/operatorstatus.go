@@ -27,6 +27,9 @@ func (f *applier) logged(op *operation) error {
 	if !slices.Equal(op.consequences, all[own:]) {
 		return fmt.Errorf("%w: entry %d lists the wrong operator certificates", ErrBadEntries, op.at)
 	}
+	if op.Effects.Unfinished != f.unfinishedReport {
+		return fmt.Errorf("%w: entry %d misstates whether it is an unfinished report", ErrBadEntries, op.at)
+	}
 	return nil
 }
 

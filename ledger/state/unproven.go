@@ -164,6 +164,7 @@ func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint
 	if err != nil {
 		return nil, err
 	}
+	f.unfinishedReport = unfinished(u)
 	u.Blocklisted = true
 	f.st.records.put(record.KindUnprovenKey, key[:], u)
 	return append(runs, more...), nil

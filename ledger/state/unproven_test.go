@@ -361,6 +361,10 @@ func TestFoldChecksUnprovenRecords(t *testing.T) {
 			func(e *ledger.Effects) { e.Unproven = false }},
 		"a report omits another record": {x.tx([][]byte{blocklist(x.unprovenID(victim(), "7"), spki)}, "device/7"),
 			func(e *ledger.Effects) { e.Runs = e.Runs[:1] }},
+		"a finished report passes as unfinished": {
+			x.tx([][]byte{blocklist(x.unprovenID(victim(), "7"), spki)}, "device/7"),
+			func(e *ledger.Effects) { e.Unfinished = true },
+		},
 	} {
 		e, err := state.Execute(x.head, x.next(c.tx), facts)
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"sync"
-	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
@@ -14,10 +13,6 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// OthersWait is how long to wait for the other nodes after one has accepted a key's revocation. The revocation goes to
-// all nodes because that one could be dishonest, but a node that hangs must not block the command.
-const OthersWait = 5 * time.Second
-
 // KeyRevocationResult is one node's answer to a key that revokes itself.
 type KeyRevocationResult struct {
 	Node string
@@ -26,7 +21,8 @@ type KeyRevocationResult struct {
 	Err    error
 }
 
-// Took reports whether the key is now revoked as compromised, according to the node.
+// Took reports whether the key is now revoked as compromised, according to the node. If the report is Unfinished, some
+// of the key's certificates are not.
 func (w KeyRevocationResult) Took() bool {
 	// AlreadyRevoked implies compromise here.
 	return w.Err == nil && (w.Code == reason.Accepted || w.Code == reason.AlreadyRevoked)
@@ -102,8 +98,8 @@ func (r *Remote) revokeUnverified(ctx context.Context, node string, of *client.C
 }
 
 // RevokeOnAllNodes runs all revokers concurrently and yields the answers as they arrive. It cancels the remaining ones
-// [OthersWait] after the first acceptance. The answer that the key is already revoked is no acceptance, because a node
-// that drops the report could otherwise cut off a slow one.
+// only when the caller stops. The caller must not stop at an unverified answer, because a node that drops the report
+// could otherwise cut off a slow one.
 func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRevocationResult] {
 	return func(yield func(KeyRevocationResult) bool) {
 		ctx, giveUp := context.WithCancel(ctx)
@@ -124,12 +120,7 @@ func RevokeOnAllNodes(ctx context.Context, revokers []KeyRevoker) iter.Seq[KeyRe
 			all.Wait()
 			close(results)
 		}()
-		var rest *time.Timer
 		for w := range results {
-			if rest == nil && w.Err == nil && w.Code == reason.Accepted {
-				rest = time.AfterFunc(OthersWait, giveUp)
-				defer rest.Stop()
-			}
 			if !yield(w) {
 				return
 			}

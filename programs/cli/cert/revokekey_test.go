@@ -28,6 +28,10 @@ import (
 func takesKeys(t *testing.T, answer func(id string)) string {
 	zero := fmt.Sprintf("%x", ledger.Hash{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "/entries/") {
+			_, _ = w.Write((&ledger.OpEntry{Body: []byte{}}).Encode())
+			return
+		}
 		if r.Method != http.MethodPost {
 			_ = json.NewEncoder(w).Encode(wire.Head{Channel: zero, Root: zero, Origin: "quorate.example/main/0"})
 			return
@@ -85,9 +89,8 @@ func TestKeyIsSentToAllAtOnce(t *testing.T) {
 	}
 }
 
-// TestHangingNodeIsGivenUp checks that the other nodes get only cli.OthersWait once one node has accepted. A
-// node cannot start that wait by saying that the key is already revoked.
-func TestHangingNodeIsGivenUp(t *testing.T) {
+// TestSlowNodeIsHeard checks that no node can cut off a slower one, whatever it says about the report.
+func TestSlowNodeIsHeard(t *testing.T) {
 	t.Parallel()
 	says := func(node string, after time.Duration, code reason.Code) cli.KeyRevoker {
 		return func(ctx context.Context) cli.KeyRevocationResult {
@@ -101,26 +104,19 @@ func TestHangingNodeIsGivenUp(t *testing.T) {
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
 		var heard []string
 		for w := range cli.RevokeOnAllNodes(t.Context(), []cli.KeyRevoker{
-			says("hangs", time.Hour, reason.Accepted),
-			says("slow", time.Minute+cli.OthersWait/2, reason.AlreadyRevoked),
-			says("takes", time.Minute, reason.Accepted),
+			says("honest", time.Minute, reason.Accepted),
 			says("refuses", time.Second, reason.NotAuthenticated),
 			says("drops", 2*time.Second, reason.AlreadyRevoked),
+			says("lies", 3*time.Second, reason.Accepted),
 		}) {
-			word := w.Node
-			if w.Err != nil {
-				word += ", given up"
+			if w.Err == nil {
+				heard = append(heard, w.Node)
 			}
-			heard = append(heard, word)
 		}
-		if want := []string{"refuses", "drops", "takes", "slow", "hangs, given up"}; !slices.Equal(heard, want) {
+		if want := []string{"refuses", "drops", "lies", "honest"}; !slices.Equal(heard, want) {
 			t.Errorf("heard %q, want %q", heard, want)
-		}
-		if took := time.Since(began); took != time.Minute+cli.OthersWait {
-			t.Errorf("took %v", took)
 		}
 	})
 }

@@ -81,7 +81,8 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
         20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 22: CALL, 26: HASH, 27: FLAG, 29: FLAG,
-        28: lambda v: TEXT(v) and v != "", 30: many(TEXT, 1), 31: FLAG, 32: row(uint(), uint(), uint()), 33: FLAG})}, {}))
+        28: lambda v: TEXT(v) and v != "", 30: many(TEXT, 1), 31: FLAG, 32: row(uint(), uint(), uint()), 33: FLAG,
+        34: FLAG})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)},
                                           {7: HASH, 9: HASH, 10: many(row(uint(), uint(), uint(), uint()), 1, 64)}))
