@@ -27,7 +27,7 @@ var digests = map[string]string{
 	"01-first.zst":                  "a0e1cd29a8caf3f5eb8af3cebe6312780ce5ad8d910ea4b85d72a2310cd7988d",
 	"02-facts-and-names.zst":        "a43824969ad08aa9aa3eadb76df3db28ea110c3cc1942f0ca5c66c395f01371f",
 	"03-foreign-appointment.zst":    "c09e2b214705631c0140ebaf8726d3049dfbbb40179cecc18fb07b9323b075be",
-	"04-imports-and-thresholds.zst": "8b60c59e95005466671d9b9fca60937568b0bc4d759d8093d13d4f889139a0f5",
+	"04-imports-and-thresholds.zst": "5534b10b4eec0bf8083f76cb0b5a7fba19d507362cd2e7dde3d359ee028d4b94",
 	"05-stopped-keys.zst":           "bbfe452273d5989bc2b5b94a249763cb6eba5ccc6ded28b36148339ecf91abd7",
 	"06-stolen-keys.zst":            "fca76209ceb903598b5477d573f7111ea02f331151221fd8fb967554011d75bc",
 	"07-later-revocations.zst":      "bf060bf332a15de223e9faaa22ec3e69df63b3dabe975cbf66ab19453b09b1ae",
