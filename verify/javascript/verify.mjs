@@ -96,7 +96,8 @@ const CUT_EFFECT = row(uint(), bstr(), uint(), uint(), uint(), uint(), hash);
 const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
   11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 22: CALL, 26: hash, 27: flag, 29: flag,
-  28: (v) => tstr(v) && v !== "", 30: many(tstr, 1), 31: flag, 32: row(uint(), uint(), uint()), 33: flag });
+  28: (v) => tstr(v) && v !== "", 30: many(tstr, 1), 31: flag, 32: row(uint(), uint(), uint()), 33: flag,
+  34: flag });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
   { 7: hash, 9: hash, 10: many(row(uint(), uint(), uint(), uint()), 1, 64) }));
