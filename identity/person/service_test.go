@@ -316,14 +316,22 @@ func FuzzCSV(f *testing.F) {
 	f.Add("phone,card,name\n+8613800000001,a.card,\"A, B\"\n\"x\n")
 	f.Add("\ufeffphone,public_key,proof\n+8613800000001,AAAA,AAAA\n1,2\n")
 	f.Add("phone,event,date,address\n+8613800000001,update,2026-01-02,{}\n")
+	f.Add("phone,id,no_card\n,C-1,\n+8613800000001,,true\n+8613800000001,C-2,\n,,true\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		reader, err := person.NewCSVReader(strings.NewReader(text))
 		for err == nil {
 			var row person.Row
 			row, err = reader.Read()
-			if err == nil && row.Err == nil && row.Change == nil && !row.NoCard &&
-				(row.Phone == "" || row.Card == "" && row.SPKI == nil) {
-				t.Errorf("accepted %+v", row)
+			if err != nil || row.Err != nil || row.Change != nil {
+				continue
+			}
+			if (row.Phone == "") == (row.ID == "") {
+				t.Errorf("accepted an enrolment without exactly one of a phone number and an id: %+v", row)
+			}
+			hasKey := row.Card != "" || row.SPKI != nil
+			needsKey := row.Phone != "" && !row.NoCard
+			if hasKey != needsKey {
+				t.Errorf("accepted an enrolment with a missing or a surplus key: %+v", row)
 			}
 		}
 		if _, refused := reason.CodeOf(err); err != io.EOF && !refused {
