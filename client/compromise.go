@@ -86,15 +86,37 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (Reported, error
 	if out.Code != reason.Accepted {
 		return out, nil
 	}
-	entry, err := c.reportEntry(ctx, out.LogIndex)
-	if err != nil {
-		return Reported{}, fmt.Errorf("reading the report's log entry: %w", err)
-	}
-	out.Unfinished, err = isUnfinished(entry)
+	out.Unfinished, err = c.leftWork(ctx, out.LogIndex)
 	if err != nil {
 		return Reported{}, err
 	}
 	return out, nil
+}
+
+// CheckReport returns reason.ReportUnfinished if a status change with the verdict v is a key's own report of its
+// compromise, and has left work for another report. It returns another error if it cannot read the report's log entry.
+// Whoever submits status changes without [Client.Change] or [Client.RevokeKey] must call it before reporting success.
+func (c *Client) CheckReport(ctx context.Context, change *ledger.StatusChange, v ledger.Verdict) error {
+	if v.Code != reason.Accepted || change.SPKI == nil || !namesCompromise(change) {
+		return nil
+	}
+	unfinished, err := c.leftWork(ctx, v.LogIndex)
+	if err != nil {
+		return err
+	}
+	if unfinished {
+		return reason.New(reason.ReportUnfinished, "at log index %d; run \"quorate cert revoke --signer KEY\" without a certificate, which revokes the rest", v.LogIndex)
+	}
+	return nil
+}
+
+// leftWork reports whether the accepted report at a log index has left work for another one.
+func (c *Client) leftWork(ctx context.Context, index uint64) (bool, error) {
+	entry, err := c.reportEntry(ctx, index)
+	if err != nil {
+		return false, fmt.Errorf("reading the report's log entry: %w", err)
+	}
+	return isUnfinished(entry)
 }
 
 // reportEntry returns the encoded log entry of an accepted report. It is verified if the client has a trust policy.

@@ -439,7 +439,8 @@ type Changed struct {
 
 // Change submits 1 to [ledger.MaxOperations] status changes in one transaction, and verifies the resulting statuses.
 // Each change succeeds or fails on its own. The results are in the same order. A change counts only when it is final,
-// so after an error the caller must call Change again.
+// so after an error the caller must call Change again. A key's own report that has left some of the key's certificates
+// has the Err reason.ReportUnfinished.
 func (c *Client) Change(
 	ctx context.Context, changes []StatusChange, now time.Time, signers ...ledger.Signer,
 ) ([]Changed, error) {
@@ -475,13 +476,18 @@ func (c *Client) Change(
 	out := make([]Changed, len(changes))
 	for i, v := range res.Verdicts {
 		out[i] = Changed{Code: v.Code, Status: statuses[changes[i].Of]}
-		switch {
-		case v.Code != reason.Accepted:
-		case err != nil:
-			out[i].Err = err
-		default:
-			out[i].Err = checkChanged(out[i].Status, changes[i].StatusChange, v.LogIndex)
+		if v.Code != reason.Accepted {
+			continue
 		}
+		if err != nil {
+			out[i].Err = err
+			continue
+		}
+		if err := c.CheckReport(ctx, &changes[i].StatusChange, v); err != nil {
+			out[i].Err = err
+			continue
+		}
+		out[i].Err = checkChanged(out[i].Status, changes[i].StatusChange, v.LogIndex)
 	}
 	return out, nil
 }

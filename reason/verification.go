@@ -104,6 +104,8 @@ var (
 		"The peer's certificate does not contain the expected name.")
 	PeerUsage = code(466, "peer-usage",
 		"The peer's certificate is not for this side of a TLS connection.")
+	ReportUnfinished = code(467, "report-unfinished",
+		"The key is blocklisted, but it has more certificates than one report revokes. Some of them may still be good.")
 )
 
 // Audits (470-489).

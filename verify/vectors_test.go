@@ -281,6 +281,7 @@ func TestVectors(t *testing.T) {
 		reason.HandoverUnproved:    "TestPostQuantumFollow",
 		reason.ClassicalOnly:       "TestPostQuantumFollow",
 		reason.PolicyNotConfirmed:  "policy.txtar",
+		reason.ReportUnfinished:    "TestLongReportWithCertificate",
 	}
 	for _, r := range reason.All() {
 		audits := r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged // client/audit tests these

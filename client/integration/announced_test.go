@@ -85,6 +85,7 @@ func classes(t *testing.T, n *devnettest.Net, d devnettest.Device) map[string]ro
 		"Client.Change":              is(indirect),
 		"Client.Channel":             is(verified),
 		"Client.CheckEvidence":       is(indirect),
+		"Client.CheckReport":         is(indirect),
 		"Client.Checkpoint":          is(verified),
 		"Client.Continues":           is(indirect),
 		"Client.Delegate":            is(harmless, d.DER),

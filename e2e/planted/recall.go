@@ -23,4 +23,10 @@ var recallBugs = []bug{
 	{"unfinished-report-verified", "an unfinished report does not prove that the next one has nothing to do",
 		"client/compromise.go", []edit{{"err == nil && !unfinished", "err == nil || !unfinished"}},
 		"programs/cli/integration", "TestLongReportIsFinished"},
+	{"named-report-cut-short", "a key's report that names a certificate fails if it leaves others good",
+		"client/compromise.go", []edit{{"	if unfinished {", "	if unfinished && false {"}},
+		"programs/cli/integration", "TestLongReportWithCertificate"},
+	{"offered-report-cut-short", "a key's report in an offer fails if it leaves certificates good",
+		"programs/cli/signing/review.go", []edit{{"r.checkReports(verdicts)", "r.checkReports(nil)"}},
+		"programs/cli/integration", "TestLongReportWithCertificate"},
 }

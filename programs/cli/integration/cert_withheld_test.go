@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/problem"
@@ -159,6 +160,41 @@ func (c longReport) run(t *testing.T) {
 
 	l.nodes = n.Nodes[0]
 	l.want(0, report, "and some of its certificates", "and all its certificates, verified")
+	wantRevoked(t, n, indexes)
+	l.want(3, report, "already revoked, reported by")
+}
+
+// TestLongReportWithCertificate names a certificate in the report of a key that needs several reports. Whichever way
+// such a report is sent, the command may succeed only if no certificate is left.
+func TestLongReportWithCertificate(t *testing.T) {
+	t.Parallel()
+	n := devnettest.Start(t, 1)
+	l := &lot{t: t, net: n, nodes: n.Nodes[0], dir: t.TempDir()}
+	l.want(0, "key new $D/found")
+	key := testkit.Must(keystore.Open(l.expand("$D/found.key")))
+	indexes := issueMany(t, n, key.Public(), 4*512+1)
+	for file, index := range map[string]uint64{"$D/oldest.pem": indexes[0], "$D/newest.pem": indexes[len(indexes)-1]} {
+		entry := testkit.Must(n.Client.Entry(t.Context(), index))
+		der := ledger.PublishedIn(entry)
+		testkit.Check(t, ca.WriteCertificate(l.expand(file), der))
+	}
+	const report = "cert revoke --signer $D/found.key --reason keyCompromise "
+	const nextStep = "quorate cert revoke --signer KEY"
+
+	l.want(1, report+"$D/newest.pem", "report-unfinished", nextStep)
+	l.want(1, report+"$D/oldest.pem", "report-unfinished", nextStep)
+	l.want(1, report+"--json $D/newest.pem", "report-unfinished", nextStep)
+	l.run(report + "--offer $D/report.offer $D/newest.pem")
+	keys := " --signer " + filepath.Join(n.Dir, "orgs", "op-one")
+	operator := keys + "/admin-1.key" + keys + "/admin-2.key"
+	l.want(1, "sign --yes --submit $D/report.offer"+operator, "report-unfinished", nextStep)
+
+	l.want(0, report+"$D/newest.pem")
+	wantRevoked(t, n, indexes)
+}
+
+func wantRevoked(t *testing.T, n *devnettest.Net, indexes []uint64) {
+	t.Helper()
 	statuses := testkit.Must(n.Client.VerifiedStatuses(t.Context(), indexes, 0))
 	for _, index := range indexes {
 		if status := statuses[index].Status; status != ledger.Revoked {

@@ -158,7 +158,7 @@ func (r *Review) Finish() error {
 }
 
 // Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation, or if a
-// device that the offer revokes is not stopped afterwards.
+// device that the offer revokes is not stopped afterwards. It also fails if a key's own report is left unfinished.
 func (r *Review) Submit() ([]ledger.Verdict, error) {
 	x := r.report()
 	var verdicts []ledger.Verdict
@@ -188,6 +188,9 @@ func (r *Review) Submit() ([]ledger.Verdict, error) {
 	} else {
 		x.printResults(r.cmd.OutOrStdout())
 	}
+	if err := r.checkReports(verdicts); err != nil {
+		return verdicts, err
+	}
 	if checkErr != nil {
 		return verdicts, fmt.Errorf("checking whether the devices are stopped: %w", checkErr)
 	}
@@ -195,6 +198,20 @@ func (r *Review) Submit() ([]ledger.Verdict, error) {
 		return verdicts, cli.Exit(cli.ExitNo)
 	}
 	return verdicts, nil
+}
+
+// checkReports returns an error if a key has reported its compromise in the offer, and the report has left work.
+func (r *Review) checkReports(verdicts []ledger.Verdict) error {
+	for i, v := range verdicts {
+		change, ok := r.File.Operations[i].(*ledger.StatusChange)
+		if !ok {
+			continue
+		}
+		if err := r.client.CheckReport(r.cmd.Context(), change, v); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unfinished passes an error through [cli.NotRevoked] if the offer revokes something.
