@@ -173,19 +173,28 @@ func (d *device) family(c *certificate) (all, unrevoked int) {
 	return all, unrevoked
 }
 
-// issue adds an operator certificate that was requested with another certificate. In a full family, that supersedes
-// the oldest predecessor of the other one. If there is none, the service must refuse, and issue returns false.
+// makesRoom returns the certificate that a renewal of c supersedes, if any. In a full family, that is the oldest
+// predecessor of c. If there is none, the service must refuse, and ok is false.
+func (d *device) makesRoom(c *certificate) (oldest *certificate, ok bool) {
+	if _, unrevoked := d.family(c); unrevoked < fullFamily {
+		return nil, true
+	}
+	for p := c.predecessor; p != nil; p = p.predecessor {
+		if p.own != revoked {
+			oldest = p
+		}
+	}
+	return oldest, oldest != nil
+}
+
+// issue adds an operator certificate that was requested with another certificate. It returns false if the service
+// should have refused, because there is no room.
 func (d *device) issue(c, with *certificate) bool {
-	if _, unrevoked := d.family(with); unrevoked >= fullFamily {
-		var oldest *certificate
-		for p := with.predecessor; p != nil; p = p.predecessor {
-			if p.own != revoked {
-				oldest = p
-			}
-		}
-		if oldest == nil {
-			return false
-		}
+	oldest, ok := d.makesRoom(with)
+	if !ok {
+		return false
+	}
+	if oldest != nil {
 		oldest.own = revoked
 	}
 	if with.operator != "" {

@@ -306,6 +306,9 @@ func enrol(w *world, d *device) string {
 	if all, unrevoked := d.family(with); all >= fullFamily && unrevoked < all && with.valid() {
 		return "" // The service might or might not have learnt by now that a revocation has made room.
 	}
+	if oldest, _ := d.makesRoom(with); oldest != nil && slices.Contains(w.replacedKeys, oldest.sources[0]) {
+		return "" // The new service key can revoke that certificate only once the admins have disabled the old key.
+	}
 	service := w.service(d.holder)
 	client, err := service.Env.Issuer.Authenticate(w.t.Context(), with.Certificate)
 	if err != nil {
@@ -571,9 +574,11 @@ func revokeVendor(w *world, d *device) string {
 
 // rotateServiceKey gives op-one a new service key. The old key stays valid, unless it was stolen.
 func (w *world) rotateServiceKey(stolen bool) {
+	old := sourceOf("key", w.Signer(w.t, "op-one", "service.key").KeyID())
 	if stolen {
-		old := sourceOf("key", w.Signer(w.t, "op-one", "service.key").KeyID())
 		w.bulkRevoke("op-one", ledger.ScopeLineKey, old, pick(w, w.certificates...).index)
+	} else {
+		w.replacedKeys = append(w.replacedKeys, old)
 	}
 	w.newKey("op-one", "service")
 	for _, d := range w.devices {

@@ -63,6 +63,7 @@ type world struct {
 
 	devices      []*device
 	certificates []*certificate
+	replacedKeys []source             // op-one's earlier service keys that are still valid
 	foreign      []operators.Identity // that op-one has bought, and no round has used yet
 	lots         map[*device]*lot
 	reworks      map[*device]*rework // approved, but not submitted yet
