@@ -28,6 +28,18 @@ var theftBugs = []bug{
 		"slicing/records.go", "[][]byte{id, k.Owner[:]}", "[][]byte{id}"),
 	theft("ended-keeps-roaming", "an ended operator stops roaming",
 		"slicing/records.go", "if ended {", "if ended && false {"),
+	{"peer-reports-retired-key", "what a thief has cosigned does not keep a member from signing with its new key",
+		"ledger/commit/machine.go", []edit{{" || m.chain.retired(key)", ""}},
+		"ledger/node", "TestRotationEvictsThiefOfNodeKeys"},
+	{"retired-key-binds-member", "a dishonest peer cannot hold a thief's cosignature against a member",
+		"ledger/node/rejoin.go", []edit{{"if row == nil || bytes.Equal(", "if row != nil || bytes.Equal("}},
+		"ledger/node", "TestRotationEvictsThiefOfNodeKeys"},
+	{"previous-key-shares-slots", "the thief of a member's previous TLS key cannot take its slots",
+		"ledger/node/peerapi.go", []edit{{"inbound.Take(peer.SenderOf(", "inbound.Take(peer.Of("}},
+		"ledger/node", "TestThiefOfTLSKeyTakesNoSlots"},
+	{"previous-key-shares-connections", "the thief of a member's previous TLS key cannot take its connections",
+		"ledger/peer/serve.go", []edit{{"m.from == peer && m.key == key", "m.from == peer"}},
+		"ledger/peer", "TestRetiredKeyTakesNoConnections"},
 }
 
 func theft(name, promise, file, from, to string) bug {

@@ -148,7 +148,8 @@ func (co *cosigning) mustSignHandover() bool {
 func (co *cosigning) note(v cosignature) {
 	co.pool.noteNewest(v)
 	old := co.cosignedAt[v.name]
-	if v.time > old.time || v.Log() > old.Log() { // A recovery plan may have taken the time back.
+	// A recovery plan may have taken the time back, and the thief of a replaced key may have signed any time.
+	if v.time > old.time || v.Log() > old.Log() || v.voter != old.voter {
 		co.cosignedAt[v.name] = v
 	}
 }

@@ -113,6 +113,17 @@ func (ch *chain) voters() []member {
 	return all
 }
 
+// retired reports whether a cosigning key counts for no state above the final one. A member's key is retired as soon as
+// the handover that replaces it is final. It may have been stolen, so its cosignatures no longer bind that member.
+func (ch *chain) retired(key voter) bool {
+	for _, s := range ch.states() {
+		if slices.ContainsFunc(ch.electors(s).next.members, func(x member) bool { return x.voter == key }) {
+			return false
+		}
+	}
+	return true
+}
+
 // verify checks that sig is a cosignature by one of ch.voters() on a checkpoint of the open log.
 func (ch *chain) verify(cp tlog.Checkpoint, sig tlog.Signature) (cosignature, bool) {
 	if cp.Origin != ch.origin {

@@ -242,12 +242,16 @@ func (m *Machine) Outdated() error { return m.Head().CheckProtocolVersion() }
 func (m *Machine) Memory() *Signed { return m.memory.signed }
 
 // Trace returns the largest checkpoint that a member is known to have cosigned, with the cosignature. A member that has
-// lost its signer memory requests this from its peers.
+// lost its signer memory requests this from its peers. Trace ignores the keys that a final block has replaced, because
+// their thief could otherwise keep the member from signing again.
 func (m *Machine) Trace(cosigner string) (tlog.Checkpoint, tlog.Signature, bool) {
 	var newest cosignature
 	known := false
-	for key, v := range m.cosigning.pool.newest { // includes the member's old keys
-		if key.name == cosigner && (!known || v.Size > newest.Size || v.Size == newest.Size && v.time > newest.time) {
+	for key, v := range m.cosigning.pool.newest {
+		if key.name != cosigner || m.chain.retired(key) {
+			continue
+		}
+		if !known || v.Size > newest.Size || v.Size == newest.Size && v.time > newest.time {
 			newest = v
 			known = true
 		}

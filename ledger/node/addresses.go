@@ -160,7 +160,7 @@ func (api *peerAPI) serveAddresses(w http.ResponseWriter, _ *http.Request) {
 // exchangeAddresses learns from a peer's announcements, and answers with this node's. Each peer has one request at a
 // time, because each announcement may cost a signature check.
 func (api *peerAPI) exchangeAddresses(w http.ResponseWriter, r *http.Request) {
-	leave, err := api.announcing.Take(peer.Of(r.Context()))
+	leave, err := api.announcing.Take(peer.SenderOf(r.Context()))
 	if err != nil {
 		refusePeer(w, fmt.Errorf("%w: %w", ledger.ErrBusy, err))
 		return

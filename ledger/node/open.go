@@ -114,7 +114,7 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 		intake: intake, requests: share.NewSlots(requestsPerCandidate*maxCandidates, requestsPerCandidate)}
 	peerAPI := &peerAPI{cfg: cfg, store: store, loop: loop, watchdog: watchdog, roster: roster, peers: peers,
 		exchange: exchange, evidence: evidence, ordering: ordering, postQuantum: postQuantum, driver: driver,
-		intake: intake, door: door, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer),
+		intake: intake, door: door, inbound: share.NewSlots(inboundPerPeer*2*ledger.MaxMembers, inboundPerPeer),
 		announcing: share.NewSlots(ledger.MaxAnnouncements, 1)}
 	return &Member{cfg: cfg, store: store, continued: continued, loop: loop, tasks: tasks, tips: tips,
 		waiters: waiters, failure: failure, roster: roster, keyring: keyring,

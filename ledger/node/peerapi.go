@@ -60,7 +60,7 @@ func (api *peerAPI) handler() http.Handler {
 	mux.HandleFunc("GET "+pathBlock+"{hash}", api.forMembers(api.serveBlock))
 	candidates := api.candidateRoutes()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r = r.WithContext(share.WithClient(r.Context(), peer.Of(r.Context())))
+		r = r.WithContext(share.WithClient(r.Context(), peer.SenderOf(r.Context())))
 		w.Header().Set("Date", api.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
 		api.peers.builds.announce(w.Header())
 		if _, candidate := peer.CandidateOf(r.Context()); candidate {
@@ -88,7 +88,7 @@ func (api *peerAPI) forMembers(h http.HandlerFunc) http.HandlerFunc {
 // serveCosignatures receives a bundle from a peer. A bundle has up to a hundred signatures, which are verified on the
 // loop, so each peer gets only a few concurrency slots.
 func (api *peerAPI) serveCosignatures(w http.ResponseWriter, r *http.Request) {
-	leave, err := api.inbound.Take(peer.Of(r.Context()))
+	leave, err := api.inbound.Take(peer.SenderOf(r.Context()))
 	if err != nil {
 		refusePeer(w, fmt.Errorf("%w: %w", ledger.ErrBusy, err))
 		return
@@ -123,7 +123,7 @@ func (api *peerAPI) serveTransaction(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.URL.RawQuery == queryOldest {
-		it.OldestAt = peer.Of(r.Context())
+		it.OldestAt = peer.SenderOf(r.Context())
 	}
 	engine := api.ordering.raft()
 	if engine == nil {
@@ -304,7 +304,7 @@ func (api *peerAPI) serveMLDSA(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, err)
 		return
 	}
-	note, err = api.postQuantum.cosignFinal(ctx, peer.Of(ctx), note)
+	note, err = api.postQuantum.cosignFinal(ctx, peer.SenderOf(ctx), note)
 	if err != nil {
 		refusePeer(w, err)
 		return

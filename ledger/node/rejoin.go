@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -25,6 +27,9 @@ import (
 // A restored applicant does not know whether its lost machine became a member. A peer that still treats it as the
 // admitted candidate has taken no signature from it, so that counts as an answer. A node that is not in the member set
 // cannot count itself, so it needs the answers of a whole quorum.
+//
+// Only the key in the newest member set binds the member. An earlier key may have been stolen, and all that the member
+// itself has signed with it is at or below the final block that replaced it.
 
 // recall asks the peers what this member has signed. One goroutine uses it while the member starts.
 type recall struct {
@@ -85,16 +90,32 @@ func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 				newest = s
 			}
 		}
+		if r.keyWasReplaced(ctx) {
+			clear(heard)
+			newest = nil
+			continue
+		}
 		// Peers forget cosignatures when they restart, so the member also signs nothing below their final size.
 		if len(heard) > 0 && r.roster.sets.Load().enough(r.cfg.Member, heard) {
 			return newest, nil
 		}
-		r.exchange.discoverMemberSets(ctx)
 		if !sleep(ctx, catchUpPause, nil) {
 			return nil, fmt.Errorf("%d of the required %d peers have reported this member's last cosignature: %w",
 				len(heard), r.roster.sets.Load().peersNeeded(r.cfg.Member), ctx.Err())
 		}
 	}
+}
+
+// keyWasReplaced looks for newer member sets, and reports whether they give this member another cosigning key. What the
+// peers have reported so far may then be the work of a thief.
+func (r *recall) keyWasReplaced(ctx context.Context) bool {
+	before := r.roster.sets.Load().newest.ByName(r.cfg.Member)
+	r.exchange.discoverMemberSets(ctx)
+	after := r.roster.sets.Load().newest.ByName(r.cfg.Member)
+	if before == nil || after == nil {
+		return false
+	}
+	return !bytes.Equal(before.Keys[ledger.KeyCosigning], after.Keys[ledger.KeyCosigning])
 }
 
 // fetchReport is like fetchOwnCosignature, but also records the peer's final size and raises r.votedTo.
@@ -147,6 +168,9 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 			continue
 		}
 		err := r.askPeer(ctx, peer)
+		if errors.Is(err, ErrRolledBack) && r.keyWasReplaced(ctx) {
+			return false, nil // The node was down during the rotation. The next call asks about the new key.
+		}
 		if errors.Is(err, ErrRolledBack) {
 			return false, err
 		}
@@ -217,7 +241,8 @@ func (r *recall) raiseVotedTo(ctx context.Context, peer string) error {
 	return nil
 }
 
-// fetchOwnCosignature returns this member's newest cosignature that a peer knows, or nil if the peer knows none.
+// fetchOwnCosignature returns this member's newest cosignature that a peer knows, or nil if the peer knows none
+// that binds the member.
 func (r *recall) fetchOwnCosignature(ctx context.Context, peer string) (*commit.Signed, error) {
 	raw, err := r.peers.do(ctx, "GET", peer, pathTrace, nil, maxMessage)
 	if err != nil {
@@ -240,12 +265,25 @@ func (r *recall) fetchOwnCosignature(ctx context.Context, peer string) (*commit.
 		return nil, errors.New(notOurs)
 	}
 	for _, key := range r.keys {
-		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); ok {
+		at, ok := tlog.VerifyCosignature(cp, key, sigs[0])
+		if !ok {
+			continue
+		}
+		sets := r.roster.sets.Load()
+		row := sets.newest.ByName(r.cfg.Member)
+		spki := ledger.Ed25519SPKI(key.Public)
+		if row == nil || bytes.Equal(row.Keys[ledger.KeyCosigning], spki) {
 			return &commit.Signed{
 				Statement: commit.Statement{Log: log, Size: cp.Size, Root: cp.Root, Time: at},
 				Signature: sigs[0],
 			}, nil
 		}
+		// An honest peer that has not finished the handover reports the old key, and may need this member to finish it.
+		if sets.retired(r.cfg.Member, spki) {
+			return nil, nil
+		}
+		// The key may be from a later set. The peer's answer then counts once this node has discovered that set.
+		return nil, fmt.Errorf("the peer's response is signed by a key that is not in member set %d", sets.newest.Number)
 	}
 	return nil, errors.New("the peer's response is not signed by this member's key")
 }

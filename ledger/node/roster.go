@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -94,6 +95,17 @@ func (r *roster) engineKnown() (out [][]string) {
 // left reports whether the most recent membership change removed peer. A removed member may not read later heights.
 func (s *membership) left(peer string) bool {
 	return s.set.ByName(peer) == nil && s.before != nil && s.before.ByName(peer) != nil
+}
+
+// retired reports whether a member had the cosigning key spki in an executed set before the newest one.
+func (s *membership) retired(member string, spki []byte) bool {
+	for _, m := range s.known {
+		row := m.ByName(member)
+		if m.Number < s.newest.Number && row != nil && bytes.Equal(row.Keys[ledger.KeyCosigning], spki) {
+			return true
+		}
+	}
+	return false
 }
 
 // enough reports whether the peers that a node has heard complete a quorum of the newest set.

@@ -10,6 +10,7 @@ import (
 type Conn struct {
 	*tls.Conn
 	peer      string
+	key       string // the peer's SPKI, if it connected to this node
 	candidate string // the peer's SPKI, if it connected to this node as a candidate
 	protocol  string
 	n         *Network

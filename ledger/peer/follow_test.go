@@ -51,6 +51,55 @@ func TestRetiredKeyLosesConnections(t *testing.T) {
 	awaitClosedLocally(t, asking)
 }
 
+// TestRetiredKeyTakesNoConnections checks that a member can connect while the thief of its previous key has as many
+// connections open as a peer allows. A member that has missed the change still presents that key.
+func TestRetiredKeyTakesNoConnections(t *testing.T) {
+	c := ledgertest.Bootstrap(11, 4)
+	s := newMembers(t, c, nil, "ca-a", "ca-b")
+	thief, b := s[0], s[1]
+	exchange := b.Streams(peer.Exchange)
+	b.serve()
+	next := c.Set.Successor()
+	next.Members[0].Keys[ledger.KeyTLS] = c.SPKI("ca-a/tls-2")
+	if err := b.Follow(next, c.Set); err != nil {
+		t.Fatal(err)
+	}
+	for range 64 {
+		hello(t, thief, b, peer.Exchange, exchange)
+	}
+	full := b.Open()
+	go func() {
+		for {
+			accepted, err := exchange.Accept()
+			if err != nil {
+				return
+			}
+			_, _ = io.WriteString(accepted, "!") // The reader reports a failure.
+		}
+	}()
+
+	for key, set := range map[string]*ledger.MemberSet{"ca-a/tls": c.Set, "ca-a/tls-2": next} {
+		cfg := config(c, "ca-a", map[string]string{"ca-b": b.addr}, io.Discard)
+		cfg.Members = set
+		cfg.Key = c.Key(key)
+		owner, err := peer.New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer owner.Close()
+		dialled, err := owner.Dial(t.Context(), peer.Exchange, "ca-b")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := dialled.Read(make([]byte, 1)); err != nil {
+			t.Errorf("ca-b has refused the key %s: %v", key, err)
+		}
+	}
+	if got := b.Open(); got != full+1 {
+		t.Errorf("ca-b has %d connections more, want one for the new key", got-full)
+	}
+}
+
 // awaitClosedLocally waits until a connection is closed at this end.
 func awaitClosedLocally(t *testing.T, c *peer.Conn) {
 	t.Helper()

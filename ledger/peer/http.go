@@ -22,6 +22,27 @@ func Of(ctx context.Context) string {
 	return ""
 }
 
+// SenderOf returns the name under which a member's request counts against a limit. That is the result of Of, unless
+// the request came with a key that the member has replaced. The thief of that key therefore cannot use up the member's
+// share.
+func SenderOf(ctx context.Context) string {
+	if hasReplacedKey(ctx) {
+		return Of(ctx) + " with its previous key"
+	}
+	return Of(ctx)
+}
+
+// hasReplacedKey reports whether a request came with the previous key of a member that now has another.
+func hasReplacedKey(ctx context.Context) bool {
+	c, ok := ctx.Value(peerKey{}).(*Conn)
+	if !ok {
+		return false
+	}
+	c.n.mu.Lock()
+	defer c.n.mu.Unlock()
+	return c.n.replaced(c.key)
+}
+
 // MaxRequests is the number of concurrent requests to one member. Further ones wait. Each takes a connection, so the
 // number is well below what a member accepts.
 const MaxRequests = 40
@@ -92,6 +113,9 @@ func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 					h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), candidateKey{}, candidate)))
 					return
 				}
+			}
+			if hasReplacedKey(r.Context()) {
+				w.Header().Set("Connection", "close") // The member connects again, and then presents its new key.
 			}
 			n.noteRequest(Of(r.Context()))
 			h.ServeHTTP(w, r)

@@ -45,7 +45,7 @@ const (
 	handshakeTimeout = 10 * time.Second // limit for a handshake, and again for Accept to take the connection
 	maxHandshakes    = 64               // concurrent handshakes per client
 	allHandshakes    = 1024             // concurrent handshakes of all clients
-	maxAccepted      = 64               // open incoming connections per member
+	maxAccepted      = 64               // open incoming connections per key of a member
 	maxRefusals      = 10               // rejections logged per minute; the next logged one counts the suppressed ones
 	// How long a connection with a retired key stays open, so that the peer learns of the change.
 	retiredKeyGrace = time.Minute

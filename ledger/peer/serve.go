@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"time"
@@ -116,21 +117,29 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	if n.ctx.Err() != nil {
 		return nil, nil, net.ErrClosed
 	}
-	c := &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}
+	c := &Conn{Conn: tc, peer: peer, key: key, protocol: s.protocol, n: n, raw: raw}
 	limit := maxAccepted
 	member, _ := n.memberWith(key)
 	if member == "" {
 		c.candidate = key
 		limit = maxAcceptedOfCandidate
 	}
+	// Each key has its own limit. Candidates may share a name, and a member's previous key may have been stolen.
 	have := 0
-	for _, m := range n.open {
-		if m.from == peer && (member != "" || m.key == key) { // Candidates may share a name.
+	var oneOfThem io.Closer
+	for other, m := range n.open {
+		if m.from == peer && m.key == key {
 			have++
+			oneOfThem = other
 		}
 	}
 	if have >= limit {
-		return nil, nil, fmt.Errorf("%s has %d connections open already", peer, have)
+		if !n.replaced(key) {
+			return nil, nil, fmt.Errorf("%s has %d connections open already", peer, have)
+		}
+		// A member that has missed the change must connect with the same key as the thief, so the peer makes room.
+		_ = oneOfThem.Close()
+		delete(n.open, oneOfThem)
 	}
 	n.open[raw] = connInfo{key: key, protocol: cs.NegotiatedProtocol, from: peer}
 	return c, s, nil

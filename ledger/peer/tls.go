@@ -116,6 +116,12 @@ func (n *Network) memberWith(key string) (name string, current bool) {
 	return name, name != "" && n.keys[name] == key
 }
 
+// replaced reports whether a key is the previous key of a member that now has another. The caller must hold n.mu.
+func (n *Network) replaced(key string) bool {
+	current := n.keys[n.names[key]]
+	return current != "" && current != key
+}
+
 // keyOf returns the SPKI of the key that the peer authenticated with.
 func keyOf(cs tls.ConnectionState) (string, error) {
 	if len(cs.PeerCertificates) == 0 {
