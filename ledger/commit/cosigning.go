@@ -147,6 +147,9 @@ func (co *cosigning) mustSignHandover() bool {
 // note records a member's newest cosignature and its time.
 func (co *cosigning) note(v cosignature) {
 	co.pool.noteNewest(v)
+	if co.chain.retired(v.voter) {
+		return
+	}
 	old := co.cosignedAt[v.name]
 	// A recovery plan may have taken the time back, and the thief of a replaced key may have signed any time.
 	if v.time > old.time || v.Log() > old.Log() || v.voter != old.voter {

@@ -124,6 +124,20 @@ func (ch *chain) retired(key voter) bool {
 	return true
 }
 
+// retiredBlockKey is like retired, for the id of a block key. Votes by such a key count for no block that is not final.
+func (ch *chain) retiredBlockKey(key ledger.Hash) bool {
+	for _, s := range ch.states() {
+		set := ch.electors(s).next.set
+		if set == nil {
+			continue
+		}
+		if x, _ := set.ByBlockKey(key); x != nil {
+			return false
+		}
+	}
+	return true
+}
+
 // verify checks that sig is a cosignature by one of ch.voters() on a checkpoint of the open log.
 func (ch *chain) verify(cp tlog.Checkpoint, sig tlog.Signature) (cosignature, bool) {
 	if cp.Origin != ch.origin {

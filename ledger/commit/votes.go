@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -194,10 +195,16 @@ func (vp *votePool) contested() bool {
 	return false
 }
 
-// forget drops the votes and headers of final heights and of earlier logs.
+// forget drops the votes and headers of final heights and of earlier logs. It also drops the votes for later blocks by
+// keys that have been replaced. Their thief could otherwise contest a height, or make a wiped member abstain.
 func (vp *votePool) forget() {
 	height := vp.chain.finalHeight()
-	for s := range vp.ballots {
+	for s, by := range vp.ballots {
+		if s.log == vp.chain.log {
+			maps.DeleteFunc(by, func(key ledger.Hash, _ []*ledger.VoteMessage) bool {
+				return vp.chain.retiredBlockKey(key)
+			})
+		}
 		if s.log < vp.chain.log || s.log == vp.chain.log && s.height <= height {
 			delete(vp.ballots, s)
 		}

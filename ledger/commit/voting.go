@@ -25,6 +25,9 @@ func (m *Machine) voteArrived(in *ledger.VoteMessage) []Output {
 		v.Opening != nil && (v.Log <= m.chain.log || v.Log > m.lastLog()) {
 		return nil
 	}
+	if v.Opening == nil && m.chain.retiredBlockKey(v.Key) {
+		return nil
+	}
 	if m.votes.ballots.redundant(in) || !in.Vote.VerifiedBy(pub) {
 		return nil // drop its header too, or a member could fill the memory with headers
 	}

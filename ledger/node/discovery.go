@@ -100,6 +100,7 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted int) {
 		}
 		next := *s
 		next.newest = sets[len(sets)-1]
+		next.passed = sets[:len(sets)-1]
 		followed, err := x.cfg.Network.FollowIf(next.newest, sets[len(sets)-2], func() bool {
 			_ = x.peers.fetchAddresses(ctx, peer) // Without them, too few members may confirm the set.
 			return x.peers.confirmMemberSet(ctx, sets)

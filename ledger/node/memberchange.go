@@ -28,6 +28,7 @@ func (d *driver) refreshMembership() error {
 	s.newest = s.set
 	if old != nil && old.newest.Number > s.set.Number {
 		s.newest = old.newest
+		s.passed = old.passed
 	}
 	d.roster.sets.Store(s)
 	d.membershipFrom = final

@@ -28,8 +28,8 @@ import (
 // admitted candidate has taken no signature from it, so that counts as an answer. A node that is not in the member set
 // cannot count itself, so it needs the answers of a whole quorum.
 //
-// Only the key in the newest member set binds the member. An earlier key may have been stolen, and all that the member
-// itself has signed with it is at or below the final block that replaced it.
+// A key that the newest member set has replaced no longer binds the member. It may have been stolen, and all that the
+// member itself has signed with it is at or below the final block that replaced it.
 
 // recall asks the peers what this member has signed. One goroutine uses it while the member starts.
 type recall struct {
@@ -169,7 +169,7 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 		}
 		err := r.askPeer(ctx, peer)
 		if errors.Is(err, ErrRolledBack) && r.keyWasReplaced(ctx) {
-			return false, nil // The node was down during the rotation. The next call asks about the new key.
+			return r.ask(ctx) // The node was down during the rotation, so the old key may be a thief's.
 		}
 		if errors.Is(err, ErrRolledBack) {
 			return false, err
@@ -269,21 +269,14 @@ func (r *recall) fetchOwnCosignature(ctx context.Context, peer string) (*commit.
 		if !ok {
 			continue
 		}
-		sets := r.roster.sets.Load()
-		row := sets.newest.ByName(r.cfg.Member)
-		spki := ledger.Ed25519SPKI(key.Public)
-		if row == nil || bytes.Equal(row.Keys[ledger.KeyCosigning], spki) {
-			return &commit.Signed{
-				Statement: commit.Statement{Log: log, Size: cp.Size, Root: cp.Root, Time: at},
-				Signature: sigs[0],
-			}, nil
-		}
-		// An honest peer that has not finished the handover reports the old key, and may need this member to finish it.
-		if sets.retired(r.cfg.Member, spki) {
+		// An honest peer that has not finished the handover reports the old key, so this counts as an answer.
+		if r.roster.sets.Load().retired(r.cfg.Member, ledger.Ed25519SPKI(key.Public)) {
 			return nil, nil
 		}
-		// The key may be from a later set. The peer's answer then counts once this node has discovered that set.
-		return nil, fmt.Errorf("the peer's response is signed by a key that is not in member set %d", sets.newest.Number)
+		return &commit.Signed{
+			Statement: commit.Statement{Log: log, Size: cp.Size, Root: cp.Root, Time: at},
+			Signature: sigs[0],
+		}, nil
 	}
 	return nil, errors.New("the peer's response is not signed by this member's key")
 }

@@ -27,6 +27,7 @@ type membership struct {
 	known   []*ledger.MemberSet // every executed set, oldest first
 	height  uint64              // last executed height
 	newest  *ledger.MemberSet   // newest verified set, which the node connects to; may be ahead of the log
+	passed  []*ledger.MemberSet // the sets that lead up to newest, if that is ahead of the log
 }
 
 // membershipOf reads the member sets from the final state and the newest executed state.
@@ -97,11 +98,17 @@ func (s *membership) left(peer string) bool {
 	return s.set.ByName(peer) == nil && s.before != nil && s.before.ByName(peer) != nil
 }
 
-// retired reports whether a member had the cosigning key spki in an executed set before the newest one.
+// retired reports whether a member had the cosigning key spki before the newest set, and has another one in that set.
 func (s *membership) retired(member string, spki []byte) bool {
-	for _, m := range s.known {
+	hasKey := func(m *ledger.MemberSet) bool {
 		row := m.ByName(member)
-		if m.Number < s.newest.Number && row != nil && bytes.Equal(row.Keys[ledger.KeyCosigning], spki) {
+		return row != nil && bytes.Equal(row.Keys[ledger.KeyCosigning], spki)
+	}
+	if s.newest.ByName(member) == nil || hasKey(s.newest) {
+		return false
+	}
+	for _, m := range slices.Concat(s.known, s.passed) {
+		if m.Number < s.newest.Number && hasKey(m) {
 			return true
 		}
 	}

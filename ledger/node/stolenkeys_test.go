@@ -2,15 +2,21 @@ package node_test
 
 import (
 	"bytes"
+	"crypto"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptrace"
 	"testing"
+	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
@@ -85,6 +91,8 @@ func (h keyTheft) run(c *cluster) {
 			c.t.Fatal(err)
 		}
 	}
+	// A time from next year would hide from the other members' monitors that ca-d has stopped.
+	c.checkCosignedBefore("ca-b", "ca-d", nextYear)
 
 	if h.destroyed {
 		c.publish("ca-a", 1)
@@ -107,14 +115,154 @@ func (h keyTheft) run(c *cluster) {
 	c.Start("ca-d")
 	c.publish("ca-b", 1)
 	c.awaitCosignature("ca-b", "ca-d")
+	c.checkCosignedBefore("ca-b", "ca-d", nextYear)
+}
 
-	// A time from next year would hide from the other members' monitors that ca-d has stopped.
-	health, err := c.Node("ca-b").Health(c.ctx)
-	if err != nil {
-		c.t.Fatal(err)
+// checkCosignedBefore checks that the health report of member at dates the named member's last cosignature before a
+// time in Unix seconds.
+func (c *cluster) checkCosignedBefore(at, name string, limit uint64) {
+	c.t.Helper()
+	health := testkit.Must(c.Node(at).Health(c.ctx))
+	if last := health.Cosigned[name]; last.Unix() >= int64(limit) {
+		c.t.Errorf("%s reports that %s has last cosigned at %v", at, name, last)
 	}
-	if at := health.Cosigned["ca-d"]; at.Unix() >= int64(nextYear) {
-		c.t.Errorf("ca-b reports that ca-d has last cosigned at %v", at)
+}
+
+// cosignHead returns the newest checkpoint of ca-a, and a member's cosignature on it by one of its keys.
+func (c *cluster) cosignHead(member, key string, at time.Time) (tlog.Checkpoint, tlog.Signature) {
+	head := testkit.Must(c.Node("ca-a").Head(c.ctx))
+	cp := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: head.Root}
+	return cp, tlog.Cosign(cp, c.C.Set.CosignerName(member), uint64(at.Unix()), c.C.Key(member+"/"+key))
+}
+
+// startThreeMembers returns a running ledger in which every block needs the vote of every member.
+func startThreeMembers(t *testing.T) *cluster {
+	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 43, 3), t: t, ctx: testContext(t)}
+	c.oracle = &nodetest.Oracle{C: c.C}
+	c.Start(c.Names()...)
+	return c
+}
+
+// TestRestoreBeforeRotation follows the guide's advice to an owner who has restored the node too early. The node has
+// then taken over the thief's time, and it must lose that by a rotation while it is stopped and another restore.
+func TestRestoreBeforeRotation(t *testing.T) {
+	testtier.Soak(t)
+	t.Parallel()
+	c := startGovernedCluster(t, 44)
+	c.publish("ca-a", 1)
+	c.WaitForSameHeight(c.ctx)
+	c.Stop("ca-d")
+	nextYear := c.Now().AddDate(1, 0, 0)
+	cp, signature := c.cosignHead("ca-d", "cosigning", nextYear)
+	for _, name := range c.Running() {
+		testkit.Check(t, c.Node(name).DeliverCosignature(c.ctx, cp, signature))
+	}
+	c.Wipe("ca-d")
+	// The cluster would otherwise watch these signatures, and fail the test when the member's time goes back.
+	c.Configure = func(_ string, cfg *node.Config) { cfg.FS = vfs.Default }
+	c.Start("ca-d")
+	c.publish("ca-a", 1)
+	c.awaitCosignature("ca-a", "ca-d")
+
+	c.Stop("ca-d")
+	c.Configure = nil
+	c.changeMembers("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS))
+	c.WaitForSameHeight(c.ctx)
+	c.Wipe("ca-d")
+	c.Start("ca-d")
+	c.publish("ca-a", 1)
+	c.awaitCosignature("ca-a", "ca-d")
+	c.checkCosignedBefore("ca-a", "ca-d", uint64(nextYear.Unix()))
+}
+
+// TestThiefOfSecondKey checks that a wiped member, which knows only the first member set, is not bound by a key that it
+// has both got and lost since.
+func TestThiefOfSecondKey(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := startGovernedCluster(t, 45)
+	c.Stop("ca-d")
+	c.changeMembers("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyCosigning))
+	c.changeMembers("ca-b", c.C.Rotates("ca-d", 3, ledger.KeyCosigning))
+	c.WaitForSameHeight(c.ctx)
+	nextYear := c.Now().AddDate(1, 0, 0)
+	cp, signature := c.cosignHead("ca-d", "cosigning-2", nextYear)
+	c.Wipe("ca-d")
+	c.Configure = func(_ string, cfg *node.Config) {
+		cfg.MoreKeys = func() []crypto.Signer {
+			return []crypto.Signer{c.C.Key("ca-d/cosigning-2"), c.C.Key("ca-d/cosigning-3")}
+		}
+		cfg.WrapExchange = reportsCosignature("ca-a", tlog.FormatNote(cp, []tlog.Signature{signature}))
+	}
+	c.Start("ca-d")
+	c.publish("ca-a", 1)
+	c.awaitCosignature("ca-a", "ca-d")
+	c.checkCosignedBefore("ca-a", "ca-d", uint64(nextYear.Unix()))
+}
+
+// TestWipeDuringHandover checks that a wiped member starts although a peer reports a cosignature by a key that is in no
+// member set yet. That happens if the handover was final only at the member itself, and the peers need it to finish.
+func TestWipeDuringHandover(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := startThreeMembers(t)
+	c.publish("ca-a", 1)
+	c.WaitForSameHeight(c.ctx)
+	c.Stop("ca-c")
+	cp, signature := c.cosignHead("ca-c", "cosigning-2", c.Now())
+	c.Wipe("ca-c")
+	c.Configure = func(_ string, cfg *node.Config) {
+		cfg.WrapExchange = reportsCosignature("ca-a", tlog.FormatNote(cp, []tlog.Signature{signature}))
+	}
+	c.Start("ca-c")
+	c.publish("ca-a", 1)
+}
+
+// TestThiefOfBlockKey checks that the votes of a replaced block key neither contest a height nor make its member
+// abstain after a wipe. The thief votes twice at a height that the log has not reached.
+func TestThiefOfBlockKey(t *testing.T) {
+	testtier.Slow(t)
+	for _, when := range []string{"before the rotation", "after the rotation"} {
+		t.Run(when, func(t *testing.T) {
+			t.Parallel()
+			c := startThreeMembers(t)
+			c.publish("ca-a", 1)
+			if when == "before the rotation" {
+				c.voteTwice("ca-c", c.height("ca-a")+60)
+			}
+			c.changeMembers("ca-b", c.C.Rotates("ca-c", 2, ledger.KeyBlock))
+			c.WaitForSameHeight(c.ctx)
+			if when == "after the rotation" {
+				c.voteTwice("ca-c", c.height("ca-a")+60)
+			}
+			if health := testkit.Must(c.Node("ca-a").Health(c.ctx)); health.Recovery.Contested {
+				t.Fatal("the thief's votes contest a height")
+			}
+			c.Stop("ca-c")
+			c.Wipe("ca-c")
+			c.Start("ca-c")
+			c.publish("ca-a", 1)
+		})
+	}
+}
+
+// voteTwice sends ca-a two votes for different headers, by the first block key of a member.
+func (c *cluster) voteTwice(name string, height uint64) {
+	c.t.Helper()
+	key := c.C.Key(name + "/block")
+	id := ledger.Sum(c.C.SPKI(name + "/block"))
+	var votes [][]byte
+	for view := range uint64(2) {
+		header := &ledger.Header{Version: ledger.HeaderVersion, Channel: c.C.Channel, Height: height, View: view + 1,
+			Previous: ledger.Hash{1}, Payload: ledger.Hash{2}, Time: ledger.MillisOf(c.Now()), Proposer: id}
+		signed := testkit.Must(header.Sign(key))
+		vote := &ledger.LogVote{Version: 1, Channel: c.C.Channel, Height: height, Header: signed.Hash(), Key: id}
+		message := ledger.VoteMessage{Vote: testkit.Must(vote.Sign(key)), Header: &signed}
+		votes = append(votes, message.Encode())
+	}
+	// The member's own senders may have its slots for a moment, so the thief tries again.
+	for c.Node(name).Post(c.ctx, "ca-a", "/peer/1/cosignatures", node.MakeBundle(nil, votes, nil, nil, nil)) != nil {
+		testkit.Check(c.t, c.ctx.Err())
 	}
 }
 

@@ -39,7 +39,7 @@ func newSignings(t testing.TB, c *ledgertest.Consortium, member string) *signing
 	s := &signings{FS: vfs.Default, t: t, member: member, roots: map[signedSize]ledger.Hash{}, seen: map[string]bool{}}
 	s.parse = func(raw []byte) (*cosign.Memory, error) {
 		err := os.ErrNotExist
-		for generation := 1; generation <= 2; generation++ {
+		for generation := 1; generation <= 3; generation++ {
 			key := tlog.VKey{Name: c.Set.CosignerName(member), Type: tlog.TypeCosignature,
 				Public: c.Key(ledgertest.KeyName(member, ledger.KeyCosigning, generation)).Public().(ed25519.PublicKey)}
 			var m *cosign.Memory
