@@ -289,45 +289,47 @@ func TestThiefOfTLSKeyTakesNoSlots(t *testing.T) {
 	c.WaitForSameHeight(c.ctx)
 
 	const path = "/peer/1/cosignatures"
+	empty := node.MakeBundle(nil, nil, nil, nil, nil)
 	thief := c.As("ca-d")
 	thief.Timeout = 0
-	ended := make(chan error, 2)
-	for held := 0; held < 2; {
-		// The peer asks for the body once the request has a slot. The body never arrives.
+	statuses := make(chan int, 2) // 0 for a request that has failed
+	var bodies []*io.PipeWriter
+	for len(bodies) < 2 {
+		// The peer asks for the body once the request has a slot. The thief then keeps it waiting.
 		hasSlot := make(chan struct{})
 		ctx := httptrace.WithClientTrace(c.ctx, &httptrace.ClientTrace{Got100Continue: func() { close(hasSlot) }})
-		body, silent := io.Pipe()
-		defer silent.Close()
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://ca-a"+path, body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		reader, body := io.Pipe()
+		defer body.Close()
+		request := testkit.Must(http.NewRequestWithContext(ctx, http.MethodPost, "http://ca-a"+path, reader))
 		request.Header.Set("Expect", "100-continue")
 		go func() {
 			response, err := thief.Do(request)
-			if err == nil {
-				err = response.Body.Close()
+			if err != nil {
+				statuses <- 0
+				return
 			}
-			ended <- err
+			_ = response.Body.Close()
+			statuses <- response.StatusCode
 		}()
 		select {
 		case <-hasSlot:
-			held++
-		case err := <-ended: // The member was still using a connection with that key.
-			if c.ctx.Err() != nil {
-				t.Fatalf("the thief got no slot: %v", err)
-			}
+			bodies = append(bodies, body)
+		case <-statuses: // The member was still using a connection with that key.
+			testkit.Check(t, c.ctx.Err())
 		}
 	}
 
 	// The member may still have connections with its previous key, so the test tries again.
-	for {
-		err := c.Node("ca-d").Post(c.ctx, "ca-a", path, node.MakeBundle(nil, nil, nil, nil, nil))
-		if len(ended) > 0 || c.ctx.Err() != nil {
-			t.Fatalf("ca-d could not send while the thief's requests were open: %v", err)
-		}
-		if err == nil {
-			return
+	for c.Node("ca-d").Post(c.ctx, "ca-a", path, empty) != nil {
+		testkit.Check(t, c.ctx.Err())
+	}
+
+	// The peer ends a silent request after a while. A request that still succeeds has had its slot all along.
+	for _, body := range bodies {
+		_, _ = body.Write(empty) // The status reports a failure.
+		_ = body.Close()
+		if status := <-statuses; status != http.StatusOK {
+			t.Errorf("ca-d could not send until a request of the thief had ended with status %d", status)
 		}
 	}
 }
