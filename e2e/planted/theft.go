@@ -33,7 +33,7 @@ var theftBugs = []bug{
 		"ledger/node", "TestRotationEvictsThiefOfNodeKeys"},
 	{"retired-key-binds-member", "a dishonest peer cannot hold a thief's cosignature against a member",
 		"ledger/node/rejoin.go",
-		[]edit{{"if r.roster.sets.Load().retired(", "if false && r.roster.sets.Load().retired("}},
+		[]edit{{"if sets.replacedIn(", "if false && sets.replacedIn("}},
 		"ledger/node", "TestRotationEvictsThiefOfNodeKeys"},
 	{"retired-key-votes", "the votes of a replaced block key do not count against its member",
 		"ledger/commit/voting.go",
@@ -45,6 +45,18 @@ var theftBugs = []bug{
 	{"previous-key-shares-connections", "the thief of a member's previous TLS key cannot take its connections",
 		"ledger/peer/serve.go", []edit{{"m.from == peer && m.key == key", "m.from == peer"}},
 		"ledger/peer", "TestRetiredKeyTakesNoConnections"},
+	{"next-key-keeps-thiefs-time", "a member that was restored too early signs the right time with its new key",
+		"ledger/commit/memory.go", []edit{{"if last.Signature.ID != key.ID() &&", "if false &&"}},
+		"ledger/node", "TestRestoreBeforeRotation"},
+	{"next-key-keeps-thiefs-tree", "a member that was restored too early cosigns again with its new key",
+		"ledger/node/signing.go", []edit{{"if !d.rejoins || memory == nil {", "if true || memory == nil {"}},
+		"ledger/node", "TestRestoreBeforeRotation"},
+	{"previous-key-speaks", "the thief of a member's previous TLS key cannot ask for a seal in its name",
+		"ledger/node/exchange.go", []edit{{"if !replacedKey {", "if true {"}},
+		"ledger/node", "TestThiefOfTLSKeyDoesNotSpeakForMember"},
+	{"previous-key-reads-on", "the thief of a member's previous TLS key gets no block after the rotation",
+		"ledger/node/peerapi.go", []edit{{"s.pastHandover() &&", "false &&"}},
+		"ledger/node", "TestThiefOfTLSKeyDoesNotSpeakForMember"},
 }
 
 func theft(name, promise, file, from, to string) bug {

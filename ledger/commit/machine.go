@@ -241,6 +241,10 @@ func (m *Machine) Outdated() error { return m.Head().CheckProtocolVersion() }
 // Memory returns this member's newest known cosignature, or nil.
 func (m *Machine) Memory() *Signed { return m.memory.signed }
 
+// SetMemory replaces this member's newest known cosignature with the durable one, which may be nil. The driver calls it
+// if Config.Memory came from the peers, and a final block has since replaced the key that made it.
+func (m *Machine) SetMemory(durable *Signed) { m.memory.signed = durable }
+
 // Trace returns the largest checkpoint that a member is known to have cosigned, with the cosignature. A member that has
 // lost its signer memory requests this from its peers. Trace ignores the keys that a final block has replaced, because
 // their thief could otherwise keep the member from signing again.

@@ -2,6 +2,9 @@ package commit
 
 import (
 	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // signerMemory is the machine's copy of what this member has signed and promised. It restricts what is signed next.
@@ -22,6 +25,22 @@ func (sm *signerMemory) lastSigned() *Signed {
 		return nil
 	}
 	return sm.signed
+}
+
+// earliestTime returns the earliest time, in Unix seconds, at which this member may cosign with a key. That is the time
+// of its last cosignature, so that the time does not decrease if the clock is set back.
+//
+// A time in the future does not carry over to another key, and the result is then 0. A restored member may have taken
+// that time from the thief of its previous key.
+func (sm *signerMemory) earliestTime(key tlog.VKey, now ledger.Millis) uint64 {
+	last := sm.signed
+	if last == nil {
+		return 0
+	}
+	if last.Signature.ID != key.ID() && last.Time > uint64((now+ledger.MaxTimeAhead)/1000) {
+		return 0
+	}
+	return last.Time
 }
 
 // ownVotes returns this member's votes above the final block in the open log.

@@ -64,10 +64,7 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	if !fresh && m.Apart() {
 		return
 	}
-	var t uint64
-	if m.memory.signed != nil {
-		t = m.memory.signed.Time // The time must not decrease if the clock is set back.
-	}
+	t := m.memory.earliestTime(key, now)
 	if !m.stale || t == 0 {
 		confirmed := m.confirmedTime(s, now)
 		t = max(t, uint64(confirmed/1000))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // allowed checks that a request contradicts neither the signer memory nor the promises stored with the request. A
@@ -22,7 +23,7 @@ func (s *Signer) allowed(o *commit.Sign) error {
 		p = &commit.Promises{}
 	}
 	if st := o.Statement; st.Size > 0 {
-		if err := s.consistent(st); err != nil {
+		if err := s.consistent(st, o.Key); err != nil {
 			return err
 		}
 		if st.Log < p.Sealed {
@@ -40,14 +41,17 @@ func (s *Signer) allowed(o *commit.Sign) error {
 	return nil
 }
 
-// consistent checks a statement against the newest signed one. A later log may start at a smaller size, because it
-// abandons only blocks that no quorum cosigned.
-func (s *Signer) consistent(st commit.Statement) error {
+// consistent checks a statement that a key is to sign against the newest signed one. A later log may start at a smaller
+// size, because it abandons only blocks that no quorum cosigned. Another key may sign an earlier time, because the last
+// time may come from the thief of the previous key.
+func (s *Signer) consistent(st commit.Statement, key tlog.VKey) error {
 	l := s.last
 	switch {
 	case l == nil:
 		return nil
-	case st.Time < l.Time, st.Log < l.Log, st.Log == l.Log && (st.Size < l.Size || st.Height < l.Height):
+	case st.Time < l.Time && l.Signature.ID == key.ID(),
+		st.Log < l.Log,
+		st.Log == l.Log && (st.Size < l.Size || st.Height < l.Height):
 		return fmt.Errorf("size %d of log %d at time %d: %w", st.Size, st.Log, st.Time, ErrContradiction)
 	case st.Log == l.Log && st.Size == l.Size && (st.Root != l.Root || st.Header != l.Header):
 		return fmt.Errorf("a different root at size %d: %w", st.Size, ErrContradiction)

@@ -3,7 +3,7 @@
 // It keeps the signer memory, a durable record of the member's newest cosigned statement and of its promises: its
 // votes, its seal and the quorum certificate that it relied on. A signature is returned only after this record is
 // durable. Within one log, the package refuses to sign a smaller tree, a different root at the same size, an earlier
-// time, or a second vote at the same height. It signs nothing in a log that the member has sealed.
+// time with the same key, or a second vote at the same height. It signs nothing in a log that the member has sealed.
 //
 // Cosignatures follow C2SP tlog-cosignature. As C2SP tlog-witness requires, the signer checks and persists each
 // statement atomically before it responds.

@@ -112,6 +112,34 @@ func TestMissingMemory(t *testing.T) {
 	}
 }
 
+// TestAnotherKeyMayOnlyTakeTheTimeBack checks that a member's keys share all of the memory but its time.
+func TestAnotherKeyMayOnlyTakeTheTimeBack(t *testing.T) {
+	next := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, 32))
+	nextKey := tlog.VKey{Name: ownKey.Name, Type: tlog.TypeCosignature, Public: next.Public().(ed25519.PublicKey)}
+	cfg := config(mem(t), true)
+	cfg.Keys = append(cfg.Keys, next)
+	s, err := cosign.Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := sign(s, statement(5)); err != nil {
+		t.Fatal(err)
+	}
+	smaller := statement(4)
+	otherRoot := statement(5)
+	otherRoot.Root[9] ^= 1
+	for _, st := range []commit.Statement{smaller, otherRoot} {
+		if _, err := s.Sign(commit.Sign{Statement: st, Key: nextKey}); !errors.Is(err, cosign.ErrContradiction) {
+			t.Errorf("the next key signs %+v: %v", st, err)
+		}
+	}
+	earlier := statement(5)
+	earlier.Time--
+	if _, err := s.Sign(commit.Sign{Statement: earlier, Key: nextKey}); err != nil {
+		t.Errorf("the next key cannot sign an earlier time: %v", err)
+	}
+}
+
 func TestNeverContradicts(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*commit.Statement)

@@ -14,8 +14,8 @@
 //	log/0/tile/...              full hash tiles and entry bundles (*.gz) at their C2SP paths; all logs share them
 //	log/0/edge                  the incomplete bundle: its u64 number, followed by its entries
 //	index/                      a Pebble database with the final state, the Final record and refused rekeys
-//	evidence/<member>-<size>    a signed note with a cosignature that contradicts this log
-//	evidence/<kind>-<n>-<fact>  two conflicting statements by member n (ledger.Contradiction)
+//	evidence/<member>-*         a signed note that contradicts this log; the name ends with the key's id and the size
+//	evidence/<kind>-<n>-*       a ledger.Contradiction by member n; the name ends with the ids of the key and the fact
 //	delegations/<ca>            an OCSP responder certificate from a registered CA (Delegation)
 //	handovers/<n>               a checkpoint with the ML-DSA cosignatures of member set n-1 on the change to set n
 //	addresses                   the peer addresses that the members announced (ledger.ParseAnnouncements)

@@ -463,9 +463,8 @@ func TestConflictingCosignatureIsStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: ledger.Sum([]byte("another tree"))}
-	note := tlog.FormatNote(other, []tlog.Signature{
-		tlog.Cosign(other, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning")),
-	})
+	sig := tlog.Cosign(other, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning"))
+	note := tlog.FormatNote(other, []tlog.Signature{sig})
 	message := node.MakeBundle([][]byte{note}, nil, nil, nil, nil)
 	liar := c.As("ca-d")
 	post := func(to string, body []byte, want int) {
@@ -480,7 +479,8 @@ func TestConflictingCosignatureIsStored(t *testing.T) {
 		}
 	}
 	post("ca-a", message, http.StatusOK)
-	kept, err := os.ReadFile(filepath.Join(c.Dir("ca-a"), layout.Evidence, fmt.Sprintf("ca-d-%d", head.Size)))
+	file := fmt.Sprintf("ca-d-%08x-%d", sig.ID, head.Size)
+	kept, err := os.ReadFile(filepath.Join(c.Dir("ca-a"), layout.Evidence, file))
 	if err != nil || !bytes.Equal(kept, note) {
 		t.Errorf("the evidence file contains %q, %v", kept, err)
 	}

@@ -37,11 +37,11 @@ type evidence struct {
 }
 
 // keepConflict stores a member's cosignature that contradicts this node's log. Anyone can verify it and compare it with
-// the log. The node keeps at most one file per member and tree size.
+// the log. The node keeps at most one file per key and tree size.
 func (e *evidence) keepConflict(o commit.Conflict) error {
 	note := tlog.FormatNote(o.Checkpoint, []tlog.Signature{o.Signature})
 	member := strings.TrimPrefix(o.Signature.Name, e.roster.members().CosignerName(""))
-	kept, err := e.keepFile(member, fmt.Sprint(o.Checkpoint.Size), note)
+	kept, err := e.keepFile(fmt.Sprintf("%s-%08x", member, o.Signature.ID), fmt.Sprint(o.Checkpoint.Size), note)
 	if e.shouldLog(member, kept) {
 		e.cfg.Log.Error("EVIDENCE: a member cosigned a checkpoint that conflicts with this node's log", "member",
 			member, "note", string(note))
@@ -58,8 +58,8 @@ func (e *evidence) shouldLog(member string, kept bool) bool {
 	return kept || first
 }
 
-// maxEvidence is the number of evidence files kept per kind and member. A member that contradicts itself at every
-// height can neither fill the disk nor crowd out evidence against others.
+// maxEvidence is the number of evidence files kept per kind and key. A key that contradicts itself at every height can
+// neither fill the disk nor crowd out evidence against other keys, not even the next key of the same member.
 const maxEvidence = 256
 
 // keepFile durably stores evidence under the name "<against>-<about>". Only against may contain hyphens. It writes
@@ -103,7 +103,8 @@ func (e *evidence) keepContradiction(c *ledger.Contradiction) error {
 		return nil
 	}
 	id := fact.ID()
-	kept, err := e.keepFile(fmt.Sprintf("%v-%d", fact.Kind, fact.Member), fmt.Sprintf("%x", id[:8]), c.Encode())
+	against := fmt.Sprintf("%v-%d-%x", fact.Kind, fact.Member, fact.Key[:8])
+	kept, err := e.keepFile(against, fmt.Sprintf("%x", id[:8]), c.Encode())
 	if e.shouldLog(fmt.Sprint("member ", fact.Member), kept) {
 		e.cfg.Log.Error("EVIDENCE: a member signed contradictory statements", "member", fact.Member, "what",
 			fact.String())

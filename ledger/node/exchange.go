@@ -267,14 +267,16 @@ func (x *exchange) roundTrip(ctx context.Context, peer string, out bundle) error
 	if err != nil {
 		return err
 	}
-	_, err = x.receive(ctx, peer, raw)
+	_, err = x.receive(ctx, peer, false, raw)
 	return err
 }
 
 // receive feeds a peer's bundle to the commit machine. A peer can cosign and request a seal only in its own name. The
 // result asks reports whether the peer expects this member's newest cosignature in the response, which it does unless
 // it sent only votes, seals or openings.
-func (x *exchange) receive(ctx context.Context, peer string, raw []byte) (asks bool, err error) {
+//
+// Of a request with the peer's previous TLS key, only the signed statements count, because a thief may have that key.
+func (x *exchange) receive(ctx context.Context, peer string, replacedKey bool, raw []byte) (asks bool, err error) {
 	b, err := parseBundle(raw)
 	if err != nil {
 		return false, fmt.Errorf("cannot decode the message from %s: %w", peer, err)
@@ -285,16 +287,15 @@ func (x *exchange) receive(ctx context.Context, peer string, raw []byte) (asks b
 		return false, fmt.Errorf("%s sent %w", peer, err)
 	}
 	asks = len(b.Notes) > 0 || b.empty()
-	x.markSeen(peer)
-	x.mu.Lock()
-	wanted := x.noteWant(peer, b.Want)
-	x.mu.Unlock()
-	if wanted {
-		w := commit.Wanted{Member: name, None: b.Want == nil}
-		if b.Want != nil {
-			w.Log = *b.Want
+	if !replacedKey {
+		x.markSeen(peer)
+		if x.noteWant(peer, b.Want) {
+			w := commit.Wanted{Member: name, None: b.Want == nil}
+			if b.Want != nil {
+				w.Log = *b.Want
+			}
+			in = append(in, w)
 		}
-		in = append(in, w)
 	}
 	if len(in) == 0 {
 		return asks, nil
@@ -314,8 +315,10 @@ func (x *exchange) response(asks bool) *bundle {
 }
 
 // noteWant records whether a peer wants a log sealed, and reports whether to notify the commit machine. It does so for
-// every request and once for a withdrawal. The caller must hold x.mu.
+// every request and once for a withdrawal.
 func (x *exchange) noteWant(peer string, want *uint64) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	b := x.boxes[peer]
 	if b == nil {
 		return false

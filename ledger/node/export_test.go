@@ -218,6 +218,18 @@ func (m *Member) LogsEvidence(member string, kept bool) bool {
 	return m.evidence.shouldLog(member, kept)
 }
 
+// KeepContradiction stores a proof of misbehaviour, as the node does when it has found one.
+func (m *Member) KeepContradiction(ctx context.Context, c *ledger.Contradiction) error {
+	return m.loop.run(ctx, func() error { return m.evidence.keepContradiction(c) })
+}
+
+// LastSeen returns when a peer last sent a message that counts towards a reachable quorum.
+func (m *Member) LastSeen(peer string) time.Time {
+	m.exchange.mu.Lock()
+	defer m.exchange.mu.Unlock()
+	return m.exchange.lastSeen[peer]
+}
+
 // WantSealed makes the node ask its peers to seal the open log.
 func (m *Member) WantSealed(ctx context.Context) error {
 	return m.loop.run(ctx, func() error { m.driver.announceWant(commit.Want{Log: m.driver.machine.Log()}); return nil })

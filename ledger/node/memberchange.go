@@ -32,6 +32,7 @@ func (d *driver) refreshMembership() error {
 	}
 	d.roster.sets.Store(s)
 	d.membershipFrom = final
+	d.dropReportedMemory(s)
 	d.upgrade.check(head)
 	if old != nil && old.set.Number != s.set.Number {
 		d.cfg.Log.Warn("the members changed", "set", s.set.Number, "members", s.set.Names())
@@ -44,7 +45,7 @@ func (d *driver) refreshMembership() error {
 func (d *driver) follow(s *membership) error {
 	if s.newest.Number == s.set.Number {
 		switch err := d.cfg.Network.Follow(s.set, s.before); {
-		// The node keeps its old TLS key and still cosigns; Health reports the missing key.
+		// The node keeps its old TLS key and serves what it has. Health reports the missing key.
 		case errors.Is(err, peer.ErrNoKey):
 			d.cfg.Log.Error("A KEY IS MISSING: put the new key into the key directory, and restart this node", "err",
 				err)

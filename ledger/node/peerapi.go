@@ -67,18 +67,26 @@ func (api *peerAPI) handler() http.Handler {
 			candidates.ServeHTTP(w, r)
 			return
 		}
-		api.peers.builds.note(peer.Of(r.Context()), r.Header)
+		if !peer.HasReplacedKey(r.Context()) {
+			api.peers.builds.note(peer.Of(r.Context()), r.Header)
+		}
 		mux.ServeHTTP(w, r)
 	})
 }
 
-// forMembers wraps h to deny the log to a removed member. That member can still connect until the next membership
-// change, so that it can learn of its removal.
+// forMembers wraps h to deny the log to a removed member, and to a member's previous TLS key, which may be stolen. Both
+// can still connect until the next membership change, so that they can learn of this one. The previous key gets the log
+// while it ends with the change, because its owner may be needed to finish the handover.
 func (api *peerAPI) forMembers(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if s := api.roster.sets.Load(); s.left(peer.Of(r.Context())) {
 			refusePeer(w, reason.New(reason.NotAMember, "%q left with member set %d",
 				peer.Of(r.Context()), s.set.Number))
+			return
+		}
+		if s := api.roster.sets.Load(); s.pastHandover() && peer.HasReplacedKey(r.Context()) {
+			refusePeer(w, reason.New(reason.NotAReader, "member set %d gives %q another TLS key; connect with that key",
+				s.newest.Number, peer.Of(r.Context())))
 			return
 		}
 		h(w, r)
@@ -99,7 +107,7 @@ func (api *peerAPI) serveCosignatures(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, err)
 		return
 	}
-	asks, err := api.exchange.receive(r.Context(), peer.Of(r.Context()), raw)
+	asks, err := api.exchange.receive(r.Context(), peer.Of(r.Context()), peer.HasReplacedKey(r.Context()), raw)
 	if err != nil {
 		refusePeer(w, err)
 		return

@@ -270,7 +270,8 @@ func (r *recall) fetchOwnCosignature(ctx context.Context, peer string) (*commit.
 			continue
 		}
 		// An honest peer that has not finished the handover reports the old key, so this counts as an answer.
-		if r.roster.sets.Load().retired(r.cfg.Member, ledger.Ed25519SPKI(key.Public)) {
+		sets := r.roster.sets.Load()
+		if sets.replacedIn(sets.newest, r.cfg.Member, ledger.Ed25519SPKI(key.Public)) {
 			return nil, nil
 		}
 		return &commit.Signed{

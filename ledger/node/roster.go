@@ -98,22 +98,26 @@ func (s *membership) left(peer string) bool {
 	return s.set.ByName(peer) == nil && s.before != nil && s.before.ByName(peer) != nil
 }
 
-// retired reports whether a member had the cosigning key spki before the newest set, and has another one in that set.
-func (s *membership) retired(member string, spki []byte) bool {
+// replacedIn reports whether a member had the cosigning key spki before a set, and has another one in that set.
+func (s *membership) replacedIn(set *ledger.MemberSet, member string, spki []byte) bool {
 	hasKey := func(m *ledger.MemberSet) bool {
 		row := m.ByName(member)
 		return row != nil && bytes.Equal(row.Keys[ledger.KeyCosigning], spki)
 	}
-	if s.newest.ByName(member) == nil || hasKey(s.newest) {
+	if set.ByName(member) == nil || hasKey(set) {
 		return false
 	}
 	for _, m := range slices.Concat(s.known, s.passed) {
-		if m.Number < s.newest.Number && hasKey(m) {
+		if m.Number < set.Number && hasKey(m) {
 			return true
 		}
 	}
 	return false
 }
+
+// pastHandover reports whether a block after the newest change of members is final. A quorum of the newest set has then
+// cosigned that block, and can confirm the change to a member that has missed it.
+func (s *membership) pastHandover() bool { return s.final.Number >= s.newest.Number }
 
 // enough reports whether the peers that a node has heard complete a quorum of the newest set.
 func (s *membership) enough(self string, heard map[string]bool) bool {

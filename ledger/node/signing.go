@@ -87,6 +87,21 @@ func (d *driver) finishRejoin() error {
 	return durablefs.SyncDir(d.cfg.FS, d.cfg.Dir)
 }
 
+// dropReportedMemory forgets the cosignature that the peers have reported to a recovering member, once a final block
+// has replaced its key. A thief may have made it, on a tree that the log never reaches. All that the member itself has
+// signed with that key is at or below that block. It runs on the loop, or before the loop starts.
+func (d *driver) dropReportedMemory(s *membership) {
+	memory := d.machine.Memory()
+	if !d.rejoins || memory == nil {
+		return // A memory that is durable is of a block that this member has executed.
+	}
+	for _, key := range d.signer.VKeys() {
+		if key.ID() == memory.Signature.ID && s.replacedIn(s.set, d.cfg.Member, ledger.Ed25519SPKI(key.Public)) {
+			d.machine.SetMemory(d.signer.Last())
+		}
+	}
+}
+
 // closeSigner closes the signer memory, if it is open.
 func (d *driver) closeSigner() error {
 	if d.signer == nil {

@@ -7,17 +7,18 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"path/filepath"
 	"testing"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A keyTheft is one history in which a thief has the cosigning key of ca-d, and the members replace that key.
@@ -143,36 +144,103 @@ func startThreeMembers(t *testing.T) *cluster {
 	return c
 }
 
-// TestRestoreBeforeRotation follows the guide's advice to an owner who has restored the node too early. The node has
-// then taken over the thief's time, and it must lose that by a rotation while it is stopped and another restore.
+// An earlyRestore is one history in which ca-d is restored while a thief still has its cosigning key. The node then
+// takes the thief's cosignature for its own.
+type earlyRestore struct {
+	forged    string // what is false in that cosignature: "time", "size" or "log"
+	published bool   // A block becomes final between the restore and the rotation.
+	stopped   bool   // The node of ca-d does not run during the rotation.
+}
+
+// TestRestoreBeforeRotation checks that the rotation alone frees a member from the thief's cosignature. The member
+// must cosign again with the right time, and without another restore.
 func TestRestoreBeforeRotation(t *testing.T) {
-	testtier.Soak(t)
-	t.Parallel()
-	c := startGovernedCluster(t, 44)
+	sample := map[earlyRestore]bool{
+		{forged: "time", published: true}: true,
+		{forged: "size"}:                  true,
+	}
+	for _, forged := range []string{"time", "size", "log"} {
+		for bits := range 1 << 2 {
+			h := earlyRestore{forged: forged, published: bits&1 != 0, stopped: bits&2 != 0}
+			t.Run(fmt.Sprintf("%+v", h), func(t *testing.T) {
+				if !sample[h] {
+					testtier.Soak(t)
+				}
+				t.Parallel()
+				h.run(startGovernedCluster(t, 44))
+			})
+		}
+	}
+}
+
+func (h earlyRestore) run(c *cluster) {
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)
 	c.Stop("ca-d")
-	nextYear := c.Now().AddDate(1, 0, 0)
-	cp, signature := c.cosignHead("ca-d", "cosigning", nextYear)
-	for _, name := range c.Running() {
-		testkit.Check(t, c.Node(name).DeliverCosignature(c.ctx, cp, signature))
+	head := testkit.Must(c.Node("ca-a").Head(c.ctx))
+	forged := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: head.Root}
+	switch h.forged {
+	case "size":
+		forged.Size = 1 << 40
+	case "log":
+		forged.Origin = c.C.Set.Origin(3)
+		forged.Size = 1 << 40
 	}
+	nextYear := uint64(c.Now().AddDate(1, 0, 0).Unix())
+	signature := tlog.Cosign(forged, c.C.Set.CosignerName("ca-d"), nextYear, c.C.Key("ca-d/cosigning"))
+
+	// One peer's report is enough. It comes from an accomplice, because an honest peer ignores a later log.
 	c.Wipe("ca-d")
-	// The cluster would otherwise watch these signatures, and fail the test when the member's time goes back.
-	c.Configure = func(_ string, cfg *node.Config) { cfg.FS = vfs.Default }
+	c.Configure = func(_ string, cfg *node.Config) {
+		cfg.WrapExchange = reportsCosignature("ca-a", tlog.FormatNote(forged, []tlog.Signature{signature}))
+	}
 	c.Start("ca-d")
+	if h.published {
+		c.publish("ca-a", 1)
+		c.WaitForSameHeight(c.ctx)
+	}
+	if h.stopped {
+		c.Stop("ca-d")
+	}
+	c.changeMembers("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS))
+	c.WaitForSameHeight(c.ctx)
+	if h.stopped {
+		c.Start("ca-d")
+	}
 	c.publish("ca-a", 1)
 	c.awaitCosignature("ca-a", "ca-d")
+	c.checkCosignedBefore("ca-a", "ca-d", nextYear)
+}
 
+// TestRestoreOntoThiefsRoot checks the one history in which an early restore must be repeated. The thief has cosigned
+// another root at a size that the log has, so the restored node takes itself for diverged.
+func TestRestoreOntoThiefsRoot(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := startGovernedCluster(t, 48)
+	c.publish("ca-a", 1)
+	c.WaitForSameHeight(c.ctx)
 	c.Stop("ca-d")
-	c.Configure = nil
+	head := testkit.Must(c.Node("ca-a").Head(c.ctx))
+	forged := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: ledger.Sum([]byte("the thief's tree"))}
+	nextYear := uint64(c.Now().AddDate(1, 0, 0).Unix())
+	signature := tlog.Cosign(forged, c.C.Set.CosignerName("ca-d"), nextYear, c.C.Key("ca-d/cosigning"))
+	for _, name := range c.Running() {
+		testkit.Check(t, c.Node(name).DeliverCosignature(c.ctx, forged, signature))
+	}
+	c.Wipe("ca-d")
+	err := c.Refused(c.ctx, "ca-d")
+	if code, _ := reason.CodeOf(err); code != reason.Diverged {
+		t.Fatalf("the restored node reports %v, want that it has diverged", err)
+	}
+
 	c.changeMembers("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS))
 	c.WaitForSameHeight(c.ctx)
 	c.Wipe("ca-d")
 	c.Start("ca-d")
 	c.publish("ca-a", 1)
 	c.awaitCosignature("ca-a", "ca-d")
-	c.checkCosignedBefore("ca-a", "ca-d", uint64(nextYear.Unix()))
+	c.checkCosignedBefore("ca-a", "ca-d", nextYear)
 }
 
 // TestThiefOfSecondKey checks that a wiped member, which knows only the first member set, is not bound by a key that it
@@ -331,5 +399,88 @@ func TestThiefOfTLSKeyTakesNoSlots(t *testing.T) {
 		if status := <-statuses; status != http.StatusOK {
 			t.Errorf("ca-d could not send until a request of the thief had ended with status %d", status)
 		}
+	}
+}
+
+// TestThiefOfTLSKeyDoesNotSpeakForMember checks that the peers attribute nothing to a member that comes with its
+// previous TLS key. That key also gets no block after the one that has replaced it.
+func TestThiefOfTLSKeyDoesNotSpeakForMember(t *testing.T) {
+	t.Parallel()
+	c := startGovernedCluster(t, 46)
+	c.Stop("ca-d")
+	c.changeMembers("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyTLS))
+	c.WaitForSameHeight(c.ctx)
+	thief := c.As("ca-d")
+	send := func(method, path string, body []byte) (status int) {
+		request := testkit.Must(http.NewRequestWithContext(c.ctx, method, "http://ca-a"+path, bytes.NewReader(body)))
+		request.Header.Set("Quorate-Build", "thief")
+		request.Header.Set("Quorate-Protocol-Version", "1")
+		response := testkit.Must(thief.Do(request))
+		testkit.Check(t, response.Body.Close())
+		return response.StatusCode
+	}
+
+	// A member that has missed the change has only that key, and may need the peer's cosignature and the handover.
+	seen := c.Node("ca-a").LastSeen("ca-d")
+	var log uint64
+	status := send(http.MethodPost, "/peer/1/cosignatures", node.MakeBundle(nil, nil, nil, nil, &log))
+	if status != http.StatusOK {
+		t.Errorf("a bundle with the previous key gets status %d", status)
+	}
+	if status := send(http.MethodGet, "/peer/1/checkpoint", nil); status != http.StatusOK {
+		t.Errorf("the previous key gets status %d for the handover", status)
+	}
+	health := testkit.Must(c.Node("ca-a").Health(c.ctx))
+	if _, wants := health.Recovery.Wants["ca-d"]; wants {
+		t.Error("the thief has asked for a seal in the name of ca-d")
+	}
+	if health.Builds["ca-d"].Name == "thief" {
+		t.Error("the thief has set the build of ca-d")
+	}
+	if !c.Node("ca-a").LastSeen("ca-d").Equal(seen) {
+		t.Error("the thief makes ca-d count towards a reachable quorum")
+	}
+
+	c.publish("ca-a", 1)
+	testkit.Check(t, c.Node("ca-a").AwaitLoop(c.ctx))
+	block := fmt.Sprintf("block/%x", ledger.Hash{})
+	for _, path := range []string{"checkpoint", "tile/entries/000.p/1", block} {
+		if status := send(http.MethodGet, "/peer/1/"+path, nil); status != http.StatusForbidden {
+			t.Errorf("the previous key gets status %d for %s after a later block", status, path)
+		}
+	}
+
+	// The member itself still learns of the change with that key.
+	c.Start("ca-d")
+	c.publish("ca-a", 1)
+	c.awaitCosignature("ca-a", "ca-d")
+}
+
+// TestThiefFillsNoRoomForEvidence checks that a node stores the proof against a member's new key, although it has no
+// more room for proofs against the previous one. Only a stored proof reaches the other members and outlasts a restart.
+func TestThiefFillsNoRoomForEvidence(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := startGovernedCluster(t, 47)
+	c.changeMembers("ca-b", c.C.Rotates("ca-d", 2, ledger.KeyBlock))
+	c.WaitForSameHeight(c.ctx)
+	prove := func(key string, height uint64) {
+		var headers [2][]byte
+		for i := range headers {
+			header := &ledger.Header{Version: ledger.HeaderVersion, Channel: c.C.Channel, Height: height, View: 1,
+				Previous: ledger.Hash{1}, Payload: ledger.Hash{byte(i + 1)}, Time: ledger.MillisOf(c.Now()),
+				Proposer: ledger.Sum(c.C.SPKI(key))}
+			headers[i] = ledger.Encode(testkit.Must(header.Sign(c.C.Key(key))))
+		}
+		proof := ledger.Contradict(ledger.TwoHeaders, headers[0], headers[1])
+		testkit.Check(t, c.Node("ca-a").KeepContradiction(c.ctx, proof))
+	}
+	for height := range uint64(257) {
+		prove("ca-d/block", height+1)
+	}
+	prove("ca-d/block-2", 1)
+	files := testkit.Must(filepath.Glob(filepath.Join(c.Dir("ca-a"), layout.Evidence, "two-headers-4-*")))
+	if len(files) != 256+1 {
+		t.Errorf("ca-a has %d proofs, want 256 against the previous key and one against the new key", len(files))
 	}
 }

@@ -103,9 +103,10 @@ func (s *signings) observe(name string) error {
 		return nil
 	}
 	s.seen[string(now.Signature.Bytes)] = true
-	// Only a recovery plan skips so many logs, and it may take the time back.
+	// Only a recovery plan skips so many logs, and it may take the time back. So may another key.
 	if l := s.last; l != nil && now.Log < l.Log+ledger.ContinuationGap &&
-		(now.Log < l.Log || now.Log == l.Log && now.Size < l.Size || now.Time < l.Time) {
+		(now.Log < l.Log || now.Log == l.Log && now.Size < l.Size ||
+			now.Signature.ID == l.Signature.ID && now.Time < l.Time) {
 		s.t.Errorf("%s signed size %d of log %d at %d after size %d of log %d at %d",
 			s.member, now.Size, now.Log, now.Time, l.Size, l.Log, l.Time)
 	}

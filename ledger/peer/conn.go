@@ -12,6 +12,7 @@ type Conn struct {
 	peer      string
 	key       string // the peer's SPKI, if it connected to this node
 	candidate string // the peer's SPKI, if it connected to this node as a candidate
+	late      bool   // the peer connected to this node with a key that was already replaced
 	protocol  string
 	n         *Network
 	raw       net.Conn

@@ -5,35 +5,57 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/peer"
 )
 
-// TestRetiredKeyLosesConnections checks that existing connections with a replaced or removed key are closed after a
-// grace period. Exchange connections stay open for one more member set, as new ones would.
+// TestRetiredKeyLosesConnections checks that existing connections with a replaced key are closed after a grace period,
+// in both directions. Otherwise the thief of that key could go on answering in the member's name.
 func TestRetiredKeyLosesConnections(t *testing.T) {
-	c := ledgertest.Bootstrap(11, 4)
-	s := newMembers(t, c, nil, "ca-a", "ca-b")
-	a, b := s[0], s[1]
-	raft, exchange, back := b.Streams(peer.Raft), b.Streams(peer.Exchange), a.Streams(peer.Raft)
-	for _, x := range s {
-		x.SetRetiredKeyGrace(time.Millisecond)
-		x.serve()
+	for _, protocol := range []string{peer.Raft, peer.Exchange} {
+		c := ledgertest.Bootstrap(11, 4)
+		s := newMembers(t, c, nil, "ca-a", "ca-b")
+		a, b := s[0], s[1]
+		atA, atB := a.Streams(protocol), b.Streams(protocol)
+		for _, x := range s {
+			x.SetRetiredKeyGrace(time.Millisecond)
+			x.serve()
+		}
+		_, accepted := hello(t, a, b, protocol, atB)
+		dialled, _ := hello(t, b, a, protocol, atA)
+		next := c.Set.Successor()
+		next.Members[0].Keys[ledger.KeyTLS] = c.SPKI("ca-a/tls-2")
+		if err := b.Follow(next, c.Set); err != nil {
+			t.Fatal(err)
+		}
+		awaitClosedLocally(t, accepted)
+		awaitClosedLocally(t, dialled)
 	}
-	_, old := hello(t, a, b, peer.Raft, raft)
-	_, asking := hello(t, a, b, peer.Exchange, exchange)
-	dialled, _ := hello(t, b, a, peer.Raft, back)
+}
+
+// TestRemovedMemberLosesConnections checks that a removed member's connections are closed after a grace period. Its
+// exchange connections stay open for one more member set, because it may lack the last cosignatures.
+func TestRemovedMemberLosesConnections(t *testing.T) {
+	c := ledgertest.Bootstrap(11, 4)
+	s := newMembers(t, c, nil, "ca-d", "ca-b")
+	d, b := s[0], s[1]
+	raft, exchange := b.Streams(peer.Raft), b.Streams(peer.Exchange)
+	b.SetRetiredKeyGrace(time.Millisecond)
+	b.serve()
+	_, old := hello(t, d, b, peer.Raft, raft)
+	_, asking := hello(t, d, b, peer.Exchange, exchange)
 	next := c.Set.Successor()
-	next.Members[0].Keys[ledger.KeyTLS] = c.SPKI("ca-a/tls-2")
+	next.Members = next.Members[:3]
 	if err := b.Follow(next, c.Set); err != nil {
 		t.Fatal(err)
 	}
 	awaitClosedLocally(t, old)
-	awaitClosedLocally(t, dialled)
 	if err := asking.SetReadDeadline(time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -43,12 +65,36 @@ func TestRetiredKeyLosesConnections(t *testing.T) {
 	if err := asking.SetReadDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
-	last := next.Successor()
-	last.Members = last.Members[:3]
-	if err := b.Follow(last, next); err != nil {
+	if err := b.Follow(next.Successor(), next); err != nil {
 		t.Fatal(err)
 	}
 	awaitClosedLocally(t, asking)
+}
+
+// TestRetiredKeyIsNoSignOfLife checks that a thief's requests cannot hide that a member's own requests do not arrive.
+func TestRetiredKeyIsNoSignOfLife(t *testing.T) {
+	c := ledgertest.Bootstrap(11, 4)
+	s := newMembers(t, c, nil, "ca-a", "ca-b")
+	thief, b := s[0], s[1]
+	for _, x := range s {
+		server, requests := x.ServeHTTP(http.NotFoundHandler()), x.Streams(peer.Exchange)
+		go server.Serve(requests)
+		x.SetSilentAfter(time.Hour)
+		x.serve()
+	}
+	ask := func(from, to *testMember) {
+		response := testkit.Must(from.Client().Get("http://" + to.name + "/"))
+		testkit.Check(t, response.Body.Close())
+	}
+	ask(b, thief) // This stands for the member's answer.
+	next := c.Set.Successor()
+	next.Members[0].Keys[ledger.KeyTLS] = c.SPKI("ca-a/tls-2")
+	testkit.Check(t, b.Follow(next, c.Set))
+	b.AgeRequests(2 * time.Hour)
+	ask(thief, b)
+	if got := b.Reachability().Unreachable; !slices.Contains(got, "ca-a") {
+		t.Errorf("only %v are unreachable, although ca-a has sent no request with its new key", got)
+	}
 }
 
 // TestRetiredKeyTakesNoConnections checks that a member can connect while the thief of its previous key has as many

@@ -26,14 +26,15 @@ func Of(ctx context.Context) string {
 // the request came with a key that the member has replaced. The thief of that key therefore cannot use up the member's
 // share.
 func SenderOf(ctx context.Context) string {
-	if hasReplacedKey(ctx) {
+	if HasReplacedKey(ctx) {
 		return Of(ctx) + " with its previous key"
 	}
 	return Of(ctx)
 }
 
-// hasReplacedKey reports whether a request came with the previous key of a member that now has another.
-func hasReplacedKey(ctx context.Context) bool {
+// HasReplacedKey reports whether a request came with the previous key of a member that now has another. The sender is
+// either that member, which has missed the change, or a thief.
+func HasReplacedKey(ctx context.Context) bool {
 	c, ok := ctx.Value(peerKey{}).(*Conn)
 	if !ok {
 		return false
@@ -108,16 +109,20 @@ func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 			if Of(r.Context()) == "" {
 				panic(http.ErrAbortHandler) // close the connection without a response
 			}
-			if key := r.Context().Value(peerKey{}).(*Conn).candidate; key != "" {
-				if candidate, still := n.candidateWith(key); still {
+			c := r.Context().Value(peerKey{}).(*Conn)
+			if c.candidate != "" {
+				if candidate, still := n.candidateWith(c.candidate); still {
 					h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), candidateKey{}, candidate)))
 					return
 				}
 			}
-			if hasReplacedKey(r.Context()) {
+			if HasReplacedKey(r.Context()) {
 				w.Header().Set("Connection", "close") // The member connects again, and then presents its new key.
 			}
-			n.noteRequest(Of(r.Context()))
+			// After a rotation, a member first uses up its idle connections, so those from before the change count.
+			if !c.late {
+				n.noteRequest(c.peer)
+			}
 			h.ServeHTTP(w, r)
 		}),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {

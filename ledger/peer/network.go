@@ -196,8 +196,9 @@ func (n *Network) configureAddresses(fixed []string) error {
 // Follow switches to a new active member set. The argument before is the previous set, or nil.
 //
 // Outgoing connections require a member's current key. A key that is only in the previous set is still accepted on
-// Exchange, so that its owner can learn of the change. After a minute, Follow closes the connections that would no
-// longer be allowed. If it returns ErrNoKey, it has switched anyway, and this member keeps presenting its previous key.
+// Exchange, so that its owner can learn of the change. After a minute, Follow closes the connections with such keys,
+// except a removed member's on Exchange. If it returns ErrNoKey, it has switched anyway, and this member keeps
+// presenting its previous key.
 func (n *Network) Follow(set, before *ledger.MemberSet) error {
 	if err := n.follow(set, before); err != nil {
 		return err
@@ -308,7 +309,9 @@ func (n *Network) closeRetired() {
 	defer n.mu.Unlock()
 	for c, m := range n.open {
 		name := n.names[m.key]
-		if m.key == "" || name != "" && (n.keys[name] == m.key || m.protocol == Exchange) || n.allowsCandidate(m) {
+		current := name != "" && n.keys[name] == m.key
+		removed := name != "" && n.keys[name] == "" // Such a member may lack the last cosignatures.
+		if m.key == "" || current || removed && m.protocol == Exchange || n.allowsCandidate(m) {
 			continue
 		}
 		n.log.Info("closing a connection that uses a retired key", "peer", name, "protocol", m.protocol)

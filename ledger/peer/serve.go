@@ -117,7 +117,7 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	if n.ctx.Err() != nil {
 		return nil, nil, net.ErrClosed
 	}
-	c := &Conn{Conn: tc, peer: peer, key: key, protocol: s.protocol, n: n, raw: raw}
+	c := &Conn{Conn: tc, peer: peer, key: key, late: n.replaced(key), protocol: s.protocol, n: n, raw: raw}
 	limit := maxAccepted
 	member, _ := n.memberWith(key)
 	if member == "" {
@@ -134,7 +134,7 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 		}
 	}
 	if have >= limit {
-		if !n.replaced(key) {
+		if !c.late {
 			return nil, nil, fmt.Errorf("%s has %d connections open already", peer, have)
 		}
 		// A member that has missed the change must connect with the same key as the thief, so the peer makes room.
