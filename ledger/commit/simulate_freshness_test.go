@@ -19,16 +19,19 @@ type freshness struct {
 	ahead   map[commit.Statement]int64           // by how many milliseconds the signer's clock was ahead
 	worst   map[uint64]int64                     // by tree size: the most that an honest cosigner's clock was ahead
 	skew    map[int]int64                        // by member: the most that its clock has been ahead when it signed
+	askedAt map[int]ledger.Millis                // by member: its clock when it last dated a statement
 }
 
 func newFreshness() freshness {
 	return freshness{latest: map[uint64]map[uint32]tlog.Signature{}, finalAt: map[int]ledger.Millis{},
-		ahead: map[commit.Statement]int64{}, worst: map[uint64]int64{}, skew: map[int]int64{}}
+		ahead: map[commit.Statement]int64{}, worst: map[uint64]int64{}, skew: map[int]int64{},
+		askedAt: map[int]ledger.Millis{}}
 }
 
-// readsClock records a member's clock error when it dates a statement. Its cosignatures never go back in time, so an
-// earlier error still counts.
+// readsClock records a member's clock error when it dates a statement. A key's cosignatures never go back in time, so
+// an earlier error still counts.
 func (o *oracle) readsClock(m *simMember, s commit.Statement) {
+	o.askedAt[m.id] = m.clock()
 	o.skew[m.id] = max(o.skew[m.id], m.skew)
 	o.ahead[s] = max(o.ahead[s], o.skew[m.id])
 }

@@ -96,8 +96,13 @@ func (o *oracle) signed(m *simMember, s commit.Signed) {
 	if root, ok := o.w.h.roots[s.Size]; !ok || root != s.Root {
 		o.fail("%s signed size %d, which is not in the log", name(m.id), s.Size)
 	}
-	if l := o.last[m.id]; l != nil && !m.rolledBack && (s.Size < l.Size || s.Time < l.Time || s.Height < l.Height) {
-		o.fail("%s signed size %d at time %d after size %d at time %d", name(m.id), s.Size, s.Time, l.Size, l.Time)
+	if l := o.last[m.id]; l != nil && !m.rolledBack {
+		// Only another key may take the time back, and only from the future.
+		fromFuture := l.Time > uint64((o.askedAt[m.id]+ledger.MaxTimeAhead)/1000)
+		mayGoBack := fromFuture && s.Signature.ID != l.Signature.ID
+		if s.Size < l.Size || s.Height < l.Height || s.Time < l.Time && !mayGoBack {
+			o.fail("%s signed size %d at time %d after size %d at time %d", name(m.id), s.Size, s.Time, l.Size, l.Time)
+		}
 	}
 	if s.Size < o.least[m.id] {
 		o.fail("%s was wiped, and signed size %d although its peers have finalised size %d",
