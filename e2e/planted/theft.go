@@ -55,8 +55,17 @@ var theftBugs = []bug{
 		"ledger/node/exchange.go", []edit{{"if !replacedKey {", "if true {"}},
 		"ledger/node", "TestThiefOfTLSKeyDoesNotSpeakForMember"},
 	{"previous-key-reads-on", "the thief of a member's previous TLS key gets no block after the rotation",
-		"ledger/node/peerapi.go", []edit{{"s.pastHandover() &&", "false &&"}},
+		"ledger/node/roster.go", []edit{{"return s.final.Number >= s.newest.Number", "return false"}},
 		"ledger/node", "TestThiefOfTLSKeyDoesNotSpeakForMember"},
+	{"previous-key-reads-early", "the thief of a member's previous TLS key gets no block before the roster has it",
+		"ledger/node/peerapi.go", []edit{{"api.loop.await(r.Context())", "r.Context().Err()"}},
+		"ledger/node", "TestThiefOfTLSKeyDoesNotSpeakForMember"},
+	{"cut-off-for-ever", "a running node finds a rotation that it has missed",
+		"ledger/node/member.go", []edit{{"m.catchUp.ifCutOff(seen)", ""}},
+		"ledger/node", "TestMissedRotations/cut_off/own_keys_and_a_block"},
+	{"asks-with-forgotten-key", "a node that has missed its rotation and a later change tries its new TLS key",
+		"ledger/peer/http.go", []edit{{"t.n.next == nil ||", "true ||"}},
+		"ledger/node", "TestMissedRotations/stopped/own_keys,_then"},
 }
 
 func theft(name, promise, file, from, to string) bug {

@@ -38,6 +38,9 @@ type catchUp struct {
 	catchingUp atomic.Bool   // ifStalled has a goroutine running
 	tooOld     atomic.Bool   // a part had an unsupported protocol version
 	standstill standstill    // owned by the loop
+
+	discovering atomic.Bool // ifCutOff has a goroutine running
+	cutOff      standstill  // owned by the loop
 }
 
 const catchUpPause = 500 * time.Millisecond // between rounds of requests to the peers
@@ -113,6 +116,38 @@ func (c *catchUp) ifStalled(seen observation) {
 	c.tasks.start(func() {
 		defer c.catchingUp.Store(false)
 		c.once(c.tasks.ctx)
+	})
+}
+
+// maxCutOffTime is how long a member waits before it looks for member sets that it has missed. It exceeds maxLagTime,
+// so that a member which is only behind catches up first.
+const maxCutOffTime = 30 * time.Second
+
+// ifCutOff looks for newer member sets when nothing has become final here for maxCutOffTime, and all that time other
+// members were ahead or no quorum was reachable. A member that has missed a change of keys cannot learn of it from the
+// log, because the peers refuse its key or it refuses theirs. It runs on the loop, once per tick.
+//
+// The wait starts again when a search has ended. A dishonest peer can offer a set that was withdrawn, and the node uses
+// that set's keys while it checks the offer. The pause lets the members find each other in between.
+func (c *catchUp) ifCutOff(seen observation) {
+	now := c.cfg.Now()
+	inTouch := seen.quorumHeard && !seen.overtaken
+	if inTouch || seen.finalSize != c.cutOff.size || c.discovering.Load() || now.Before(c.cutOff.since) {
+		c.cutOff = standstill{seen.finalSize, now}
+		return
+	}
+	if now.Sub(c.cutOff.since) < maxCutOffTime {
+		return
+	}
+	c.cutOff.since = now
+	c.discovering.Store(true)
+	c.tasks.start(func() {
+		defer c.discovering.Store(false)
+		before := c.roster.sets.Load().newest.Number
+		c.exchange.discoverMemberSets(c.tasks.ctx)
+		if c.roster.sets.Load().newest.Number > before {
+			c.once(c.tasks.ctx)
+		}
 	})
 }
 

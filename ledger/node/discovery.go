@@ -98,6 +98,9 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted int) {
 			_ = x.peers.fetchAddresses(ctx, peer) // The next call asks again.
 			continue
 		}
+		if x.roster.sets.Load().newest.Number != s.newest.Number {
+			return doubted // The log has moved on while the peer answered, so its set may be out of date.
+		}
 		next := *s
 		next.newest = sets[len(sets)-1]
 		next.passed = sets[:len(sets)-1]

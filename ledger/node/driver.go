@@ -207,13 +207,23 @@ type observation struct {
 	pending                int  // blocks that wait for votes or cosignatures
 	signing                bool // the member has started to sign
 	overtaken              bool // an honest member has cosigned a larger tree
+	quorumHeard            bool // the member and the peers that it has recently heard are a quorum
 	halted                 bool // the member does not execute the next block
 }
 
 func (d *driver) observe() observation {
 	m := d.machine
-	return observation{finalHeight: m.Final().Channel().Height, finalSize: m.Final().Size(), pending: m.Pending(),
-		signing: d.maySign, overtaken: m.Overtaken(), halted: d.guard.halted(d.progress())}
+	set := d.roster.members()
+	heard := 1 + d.exchange.countReachable(set, d.cfg.Now())
+	return observation{
+		finalHeight: m.Final().Channel().Height,
+		finalSize:   m.Final().Size(),
+		pending:     m.Pending(),
+		signing:     d.maySign,
+		overtaken:   m.Overtaken(),
+		quorumHeard: uint64(heard) >= set.Quorum,
+		halted:      d.guard.halted(d.progress()),
+	}
 }
 
 // progress returns what the guard must know about the log.

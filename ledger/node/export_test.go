@@ -44,6 +44,19 @@ func (m *Member) Occupy(ctx context.Context) error {
 // AwaitLoop waits until the node's loop has finished what it is doing.
 func (m *Member) AwaitLoop(ctx context.Context) error { return m.loop.await(ctx) }
 
+// SaveRoster returns a function that calls f on the loop, while the roster is put back to what it is now.
+func (m *Member) SaveRoster() func(ctx context.Context, f func()) error {
+	saved := m.roster.sets.Load()
+	return func(ctx context.Context, f func()) error {
+		return m.loop.run(ctx, func() error {
+			current := m.roster.sets.Swap(saved)
+			defer m.roster.sets.Store(current)
+			f()
+			return nil
+		})
+	}
+}
+
 // Hang blocks the node's loop until the channel is closed, as a hanging disk would.
 func (m *Member) Hang(until <-chan struct{}) { m.loop.work <- func() { <-until } }
 

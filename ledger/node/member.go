@@ -97,6 +97,7 @@ func (m *Member) onTick() {
 	m.watchdog.ask(m.driver.complaint())
 	if seen.signing {
 		m.catchUp.ifStalled(seen)
+		m.catchUp.ifCutOff(seen)
 		m.evidence.process()
 	}
 }

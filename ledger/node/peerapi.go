@@ -84,13 +84,18 @@ func (api *peerAPI) forMembers(h http.HandlerFunc) http.HandlerFunc {
 				peer.Of(r.Context()), s.set.Number))
 			return
 		}
-		if s := api.roster.sets.Load(); s.pastHandover() && peer.HasReplacedKey(r.Context()) {
-			refusePeer(w, reason.New(reason.NotAReader, "member set %d gives %q another TLS key; connect with that key",
-				s.newest.Number, peer.Of(r.Context())))
+		if peer.HasReplacedKey(r.Context()) && api.roster.sets.Load().pastHandover() {
+			api.refuseReplacedKey(w, r)
 			return
 		}
 		h(w, r)
 	}
+}
+
+// refuseReplacedKey answers a request for something that a member's previous TLS key may not read.
+func (api *peerAPI) refuseReplacedKey(w http.ResponseWriter, r *http.Request) {
+	refusePeer(w, reason.New(reason.NotAReader, "member set %d gives %q another TLS key; connect with that key",
+		api.roster.sets.Load().newest.Number, peer.Of(r.Context())))
 }
 
 // serveCosignatures receives a bundle from a peer. A bundle has up to a hundred signatures, which are verified on the
@@ -213,6 +218,17 @@ func (api *peerAPI) serveTile(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, err)
 		return
 	}
+	if peer.HasReplacedKey(r.Context()) {
+		// The loop stores a block before it updates the roster, so the tile may be newer than what forMembers saw.
+		if err := api.loop.await(r.Context()); err != nil {
+			refusePeer(w, err)
+			return
+		}
+		if api.roster.sets.Load().pastHandover() {
+			api.refuseReplacedKey(w, r)
+			return
+		}
+	}
 	_, _ = w.Write(data)
 }
 
@@ -260,8 +276,13 @@ func (api *peerAPI) serveEvidence(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveBlock returns an executed, non-final block by its hash.
+// serveBlock returns an executed, non-final block by its hash. A member's previous TLS key gets none, because the block
+// that has replaced the key is already final, and the member can catch up to it.
 func (api *peerAPI) serveBlock(w http.ResponseWriter, r *http.Request) {
+	if peer.HasReplacedKey(r.Context()) {
+		api.refuseReplacedKey(w, r)
+		return
+	}
 	hash, err := hex.DecodeString(r.PathValue("hash"))
 	if err != nil || len(hash) != len(ledger.Hash{}) {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"bytes"
+	"context"
 	"crypto"
 	"fmt"
 	"io"
@@ -441,9 +442,28 @@ func TestThiefOfTLSKeyDoesNotSpeakForMember(t *testing.T) {
 		t.Error("the thief makes ca-d count towards a reachable quorum")
 	}
 
-	c.publish("ca-a", 1)
-	testkit.Check(t, c.Node("ca-a").AwaitLoop(c.ctx))
+	// The handover is final, so each block that is not final comes after it.
 	block := fmt.Sprintf("block/%x", ledger.Hash{})
+	if status := send(http.MethodGet, "/peer/1/"+block, nil); status != http.StatusForbidden {
+		t.Errorf("the previous key gets status %d for a block that is not final", status)
+	}
+
+	// A node stores a block a moment before it updates its roster. The thief asks for the block's entry in that moment.
+	next := fmt.Sprintf("http://ca-a/peer/1/tile/entries/000.p/%d", testkit.Must(c.Node("ca-a").Head(c.ctx)).Size+1)
+	beforeUpdate := c.Node("ca-a").SaveRoster()
+	c.publish("ca-a", 1)
+	testkit.Check(t, beforeUpdate(c.ctx, func() {
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second) // The node may wait for the update.
+		defer cancel()
+		response, err := thief.Do(testkit.Must(http.NewRequestWithContext(ctx, http.MethodGet, next, nil)))
+		if err != nil {
+			return
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusForbidden {
+			t.Errorf("the previous key gets status %d for the first entry after the handover", response.StatusCode)
+		}
+	}))
 	for _, path := range []string{"checkpoint", "tile/entries/000.p/1", block} {
 		if status := send(http.MethodGet, "/peer/1/"+path, nil); status != http.StatusForbidden {
 			t.Errorf("the previous key gets status %d for %s after a later block", status, path)
@@ -454,6 +474,63 @@ func TestThiefOfTLSKeyDoesNotSpeakForMember(t *testing.T) {
 	c.Start("ca-d")
 	c.publish("ca-a", 1)
 	c.awaitCosignature("ca-a", "ca-d")
+}
+
+// TestMissedRotations checks that ca-d cosigns again by itself, if its node was stopped or could reach no peer while
+// keys were replaced. The peers may then refuse its TLS key, and it may know none of theirs.
+func TestMissedRotations(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	all := []uint64{ledger.KeyTLS, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyLog}
+	for name, tt := range map[string]struct {
+		members  []string // They replace their keys in this order.
+		purposes []uint64
+		later    int // This many blocks follow.
+	}{
+		"own TLS key":                  {[]string{"ca-d"}, all[:1], 0},
+		"own TLS key and a block":      {[]string{"ca-d"}, all[:1], 1},
+		"own keys":                     {[]string{"ca-d"}, all, 0},
+		"own keys and a block":         {[]string{"ca-d"}, all, 1},
+		"own keys and many blocks":     {[]string{"ca-d"}, all, 3 * ledger.MaxPending},
+		"own keys, then another's":     {[]string{"ca-d", "ca-a"}, all, 1},
+		"another's keys, then own":     {[]string{"ca-a", "ca-d"}, all, 1},
+		"the keys of two others":       {[]string{"ca-a", "ca-b"}, all, 1},
+		"the keys of all others":       {[]string{"ca-a", "ca-b", "ca-c"}, all, 1},
+		"the cosigning keys of others": {[]string{"ca-a", "ca-b", "ca-c"}, all[1:2], 1},
+	} {
+		for _, away := range []string{"cut off", "stopped"} {
+			t.Run(away+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				c := newGovernedCluster(t, 48)
+				ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second) // See maxCutOffTime.
+				defer cancel()
+				c.ctx = ctx
+				cut := c.Uplink("ca-d")
+				c.Start(c.Names()...)
+				c.publish("ca-d", 1)
+				c.awaitCosignature("ca-a", "ca-d") // A node that is still starting looks for member sets anyway.
+
+				cut(true)
+				if away == "stopped" {
+					c.Stop("ca-d")
+				}
+				for _, member := range tt.members {
+					c.changeMembers("ca-b", c.C.Rotates(member, 2, tt.purposes...))
+				}
+				for range tt.later {
+					c.publish("ca-a", 1)
+				}
+				cut(false)
+				if away == "stopped" {
+					c.Start("ca-d")
+				}
+
+				c.WaitForSameHeight(c.ctx)
+				c.Stop("ca-c") // The quorum now needs ca-d.
+				c.publish("ca-d", 1)
+			})
+		}
+	}
 }
 
 // TestThiefFillsNoRoomForEvidence checks that a node stores the proof against a member's new key, although it has no

@@ -248,6 +248,7 @@ func (c *Cluster) open(ctx context.Context, name string) (*node.Member, error) {
 		Self:      name,
 		Key:       c.C.Key(name + "/tls"),
 		More:      func() []crypto.Signer { return []crypto.Signer{second} },
+		Next:      func() []crypto.Signer { return []crypto.Signer{second} },
 		Addresses: addresses,
 		Now:       cfg.Now,
 		Log:       cfg.Log,
@@ -350,6 +351,33 @@ func (c *Cluster) BlockExchange(cut bool) {
 // BlockExchangeWith blocks or restores the exchange connections to one member. Raft and the member's outgoing
 // connections are not affected.
 func (c *Cluster) BlockExchangeWith(name string, cut bool) { c.relays[name].BlockExchange(cut) }
+
+// Uplink returns a function that cuts a member off from all others in both directions, or connects it again. It sets
+// ConfigureNetwork, so it takes effect when the member next starts.
+func (c *Cluster) Uplink(name string) (cut func(bool)) {
+	links := []*Relay{c.relays[name]}
+	addresses := map[string]string{}
+	for other, target := range c.relays {
+		link, err := NewRelay()
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		c.t.Cleanup(link.Close)
+		link.To(target.Address())
+		links = append(links, link)
+		addresses[other] = link.Address()
+	}
+	c.ConfigureNetwork = func(member string, cfg *peer.Config) {
+		if member == name {
+			cfg.Addresses = addresses
+		}
+	}
+	return func(down bool) {
+		for _, link := range links {
+			link.BlockAll(down)
+		}
+	}
+}
 
 // Submit submits a transaction to a member. It retries while the member is busy.
 func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.Result, error) {

@@ -17,6 +17,7 @@ type Relay struct {
 	mu       sync.Mutex
 	target   string
 	cut      bool
+	down     bool
 	closed   bool
 	refused  int
 	conns    map[net.Conn]bool // both ends of each connection; true for exchange connections
@@ -112,7 +113,7 @@ func firstRecord(in io.Reader) ([]byte, error) {
 func (r *Relay) keep(exchange bool, ends ...net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed || exchange && r.cut {
+	if r.closed || r.down || exchange && r.cut {
 		return false
 	}
 	for _, c := range ends {
@@ -139,6 +140,19 @@ func (r *Relay) BlockExchange(cut bool) {
 		if exchange {
 			_ = conn.Close()
 		}
+	}
+}
+
+// BlockAll closes and blocks all connections to the member, or allows them again.
+func (r *Relay) BlockAll(down bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.down = down
+	if !down {
+		return
+	}
+	for conn := range r.conns {
+		_ = conn.Close()
 	}
 }
 

@@ -113,6 +113,9 @@ func (n *Network) connect(ctx context.Context, to connInfo) (*Conn, error) {
 		return nil, net.ErrClosed
 	}
 	cfg := n.clientTLS(to.protocol, to.key)
+	if cert, ok := ctx.Value(presentKey{}).(tls.Certificate); ok {
+		cfg.Certificates = []tls.Certificate{cert}
+	}
 	member := to.to
 	if to.key == "" {
 		cfg.VerifyConnection = nil

@@ -57,8 +57,37 @@ func (n *Network) Client() *http.Client { return client(answerRecorder{n}) }
 
 // UnauthenticatedClient is like Client but does not authenticate the server, whose key may have changed. Use it only
 // for data that the caller verifies itself. It accepts any name with a known address, even one that is in no known
-// member set. The server still authenticates this member.
-func (n *Network) UnauthenticatedClient() *http.Client { return client(n.unauthenticated) }
+// member set.
+//
+// The server still authenticates this member, and knows only the keys of its last two member sets. A member that has
+// missed its own rotation and a later change is refused. So the client repeats a failed request that has no body with
+// each key of Config.Next.
+func (n *Network) UnauthenticatedClient() *http.Client { return client(nextKeyTrier{n}) }
+
+// nextKeyTrier is the transport of [Network.UnauthenticatedClient].
+type nextKeyTrier struct{ n *Network }
+
+// presentKey is the context key for a tls.Certificate that a new connection presents instead of the current one.
+type presentKey struct{}
+
+// RoundTrip implements http.RoundTripper.
+func (t nextKeyTrier) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, refused := t.n.unauthenticated.RoundTrip(req)
+	if refused == nil || t.n.next == nil || req.Body != nil {
+		return resp, refused
+	}
+	for _, key := range t.n.next() {
+		cert, _, err := selfSigned(key, t.n.now())
+		if err != nil {
+			continue
+		}
+		ctx := context.WithValue(req.Context(), presentKey{}, cert)
+		if resp, err := t.n.unauthenticated.RoundTrip(req.WithContext(ctx)); err == nil {
+			return resp, nil
+		}
+	}
+	return nil, refused
+}
 
 func client(t http.RoundTripper) *http.Client {
 	return &http.Client{

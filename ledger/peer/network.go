@@ -68,6 +68,10 @@ type Config struct {
 	// key that a set names. It must be safe for concurrent use, and may be nil.
 	More func() []crypto.Signer
 
+	// Next returns the TLS keys that wait for a rotation, which More must return too. See
+	// [Network.UnauthenticatedClient] for their use. It must be safe for concurrent use, and may be nil.
+	Next func() []crypto.Signer
+
 	Channel ledger.Hash // the channel id, to which announcements are bound
 	// Addresses maps member names to first guesses of the host:port where they listen for peers. Any may be missing.
 	// The entry of Self is the address that this member announces.
@@ -85,6 +89,7 @@ type Network struct {
 	url              string                 // Config.URL
 	certs            sync.Map               // certificates for this member's own keys, by SPKI
 	more             func() []crypto.Signer // Config.More
+	next             func() []crypto.Signer // Config.Next
 	now              func() time.Time
 	log              *slog.Logger
 	handshakeTimeout time.Duration
@@ -135,6 +140,7 @@ func New(cfg Config) (*Network, error) {
 	n := &Network{
 		self:             cfg.Self,
 		more:             cfg.More,
+		next:             cfg.Next,
 		addresses:        maps.Clone(cfg.Addresses),
 		fixed:            map[string]bool{},
 		url:              cfg.URL,

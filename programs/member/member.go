@@ -170,7 +170,8 @@ func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error)
 	nc.MLDSAKeys = []crypto.Signer{keys.mldsa}
 	nc.MoreKeys = keys.dir.keys
 	network := peer.Config{Members: channel.Set, Earlier: true, Self: cfg.Name, Key: keys.tls, Channel: channel.ID,
-		Addresses: cfg.Addresses, Fixed: cfg.Fixed, URL: cfg.url, More: keys.dir.keys, Now: cfg.Now, Log: cfg.Log}
+		Addresses: cfg.Addresses, Fixed: cfg.Fixed, URL: cfg.url, More: keys.dir.keys, Next: keys.dir.nextTLSKeys,
+		Now: cfg.Now, Log: cfg.Log}
 	nc.Listen = cfg.Peers
 	nc.AcceptedDecision = cfg.accepted
 	nc.Seen = cfg.seen

@@ -173,6 +173,23 @@ func (d *keyDirectory) keys() []crypto.Signer {
 	return slices.Collect(maps.Values(d.opened))
 }
 
+// nextTLSKeys returns the new TLS keys that wait in the directory. A nil directory has none.
+func (d *keyDirectory) nextTLSKeys() (keys []crypto.Signer) {
+	if d == nil {
+		return nil
+	}
+	_ = d.openNext() // finishRotations logs the error.
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_, next := bootstrap.KeyFiles(d.path, ledger.KeyTLS)
+	for _, path := range next {
+		if key := d.opened[path]; key != nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // behind reports whether one of the directory's own six files has another key than a member's entry.
 func (d *keyDirectory) behind(row *ledger.Member) bool {
 	d.mu.Lock()
