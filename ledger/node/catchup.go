@@ -123,16 +123,17 @@ func (c *catchUp) ifStalled(seen observation) {
 // so that a member which is only behind catches up first.
 const maxCutOffTime = 30 * time.Second
 
-// ifCutOff looks for newer member sets when nothing has become final here for maxCutOffTime, and all that time other
-// members were ahead or no quorum was reachable. A member that has missed a change of keys cannot learn of it from the
-// log, because the peers refuse its key or it refuses theirs. It runs on the loop, once per tick.
+// ifCutOff looks for newer member sets when nothing has become final here for maxCutOffTime, unless the ledger is just
+// idle. A member that has missed a change of keys may be unable to learn of it from the log, because the peers refuse
+// its key or it refuses theirs. It runs on the loop, once per tick.
 //
 // The wait starts again when a search has ended. A dishonest peer can offer a set that was withdrawn, and the node uses
 // that set's keys while it checks the offer. The pause lets the members find each other in between.
 func (c *catchUp) ifCutOff(seen observation) {
 	now := c.cfg.Now()
-	inTouch := seen.quorumHeard && !seen.overtaken
-	if inTouch || seen.finalSize != c.cutOff.size || c.discovering.Load() || now.Before(c.cutOff.since) {
+	// Hearing a quorum is not enough, because connections from before the change may still be open.
+	idle := seen.quorumHeard && seen.hasLeader && seen.pending == 0 && !seen.overtaken
+	if idle || seen.finalSize != c.cutOff.size || c.discovering.Load() || now.Before(c.cutOff.since) {
 		c.cutOff = standstill{seen.finalSize, now}
 		return
 	}

@@ -208,6 +208,7 @@ type observation struct {
 	signing                bool // the member has started to sign
 	overtaken              bool // an honest member has cosigned a larger tree
 	quorumHeard            bool // the member and the peers that it has recently heard are a quorum
+	hasLeader              bool // the orderer knows a leader
 	halted                 bool // the member does not execute the next block
 }
 
@@ -222,6 +223,7 @@ func (d *driver) observe() observation {
 		signing:     d.maySign,
 		overtaken:   m.Overtaken(),
 		quorumHeard: uint64(heard) >= set.Quorum,
+		hasLeader:   d.ordering.leaderView().leader != "",
 		halted:      d.guard.halted(d.progress()),
 	}
 }

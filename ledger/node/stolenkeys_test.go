@@ -476,11 +476,12 @@ func TestThiefOfTLSKeyDoesNotSpeakForMember(t *testing.T) {
 	c.awaitCosignature("ca-a", "ca-d")
 }
 
-// TestMissedRotations checks that ca-d cosigns again by itself, if its node was stopped or could reach no peer while
-// keys were replaced. The peers may then refuse its TLS key, and it may know none of theirs.
+// TestMissedRotations checks that ca-d cosigns again by itself, if its node was stopped or the network had failed
+// while keys were replaced. The peers may then refuse its TLS key, and it may know none of theirs.
 func TestMissedRotations(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
+	sample := map[string]string{"cut off": "own keys and a block", "stopped": "own keys, then another's"}
 	all := []uint64{ledger.KeyTLS, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyLog}
 	for name, tt := range map[string]struct {
 		members  []string // They replace their keys in this order.
@@ -498,19 +499,23 @@ func TestMissedRotations(t *testing.T) {
 		"the keys of all others":       {[]string{"ca-a", "ca-b", "ca-c"}, all, 1},
 		"the cosigning keys of others": {[]string{"ca-a", "ca-b", "ca-c"}, all[1:2], 1},
 	} {
-		for _, away := range []string{"cut off", "stopped"} {
+		for _, away := range []string{"cut off", "unreachable", "stopped"} {
+			if !testtier.Long() && sample[away] != name {
+				continue
+			}
 			t.Run(away+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				c := newGovernedCluster(t, 48)
-				ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second) // See maxCutOffTime.
+				ctx, cancel := context.WithTimeout(t.Context(), nodetest.Stretch(150*time.Second))
 				defer cancel()
 				c.ctx = ctx
-				cut := c.Uplink("ca-d")
+				blockOutgoing := c.Uplink("ca-d")
 				c.Start(c.Names()...)
 				c.publish("ca-d", 1)
 				c.awaitCosignature("ca-a", "ca-d") // A node that is still starting looks for member sets anyway.
 
-				cut(true)
+				c.BlockIncoming("ca-d", true)
+				blockOutgoing(away == "cut off") // Otherwise, connections from before the rotations stay open.
 				if away == "stopped" {
 					c.Stop("ca-d")
 				}
@@ -520,7 +525,8 @@ func TestMissedRotations(t *testing.T) {
 				for range tt.later {
 					c.publish("ca-a", 1)
 				}
-				cut(false)
+				c.BlockIncoming("ca-d", false)
+				blockOutgoing(false)
 				if away == "stopped" {
 					c.Start("ca-d")
 				}

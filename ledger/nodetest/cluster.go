@@ -352,12 +352,19 @@ func (c *Cluster) BlockExchange(cut bool) {
 // connections are not affected.
 func (c *Cluster) BlockExchangeWith(name string, cut bool) { c.relays[name].BlockExchange(cut) }
 
-// Uplink returns a function that cuts a member off from all others in both directions, or connects it again. It sets
+// BlockIncoming closes and blocks all connections to a member, or allows them again.
+func (c *Cluster) BlockIncoming(name string, cut bool) { c.relays[name].BlockAll(cut) }
+
+// Uplink returns a function that closes and blocks all connections from a member, or allows them again. It sets
 // ConfigureNetwork, so it takes effect when the member next starts.
-func (c *Cluster) Uplink(name string) (cut func(bool)) {
-	links := []*Relay{c.relays[name]}
-	addresses := map[string]string{}
+func (c *Cluster) Uplink(name string) (block func(cut bool)) {
+	var links []*Relay
+	var others []string
+	addresses := map[string]string{name: c.relays[name].Address()}
 	for other, target := range c.relays {
+		if other == name {
+			continue
+		}
 		link, err := NewRelay()
 		if err != nil {
 			c.t.Fatal(err)
@@ -365,16 +372,18 @@ func (c *Cluster) Uplink(name string) (cut func(bool)) {
 		c.t.Cleanup(link.Close)
 		link.To(target.Address())
 		links = append(links, link)
+		others = append(others, other)
 		addresses[other] = link.Address()
 	}
 	c.ConfigureNetwork = func(member string, cfg *peer.Config) {
 		if member == name {
 			cfg.Addresses = addresses
+			cfg.Fixed = others // An announced address would bypass the links.
 		}
 	}
-	return func(down bool) {
+	return func(cut bool) {
 		for _, link := range links {
-			link.BlockAll(down)
+			link.BlockAll(cut)
 		}
 	}
 }
