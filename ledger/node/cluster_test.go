@@ -25,13 +25,9 @@ import (
 )
 
 // testContext returns a context that bounds a cluster test. Elections can take minutes on a busy machine, so the limit
-// is generous. It ends before the deadline of the test binary, so that a failure names the test.
+// is generous.
 func testContext(t *testing.T) context.Context {
-	end := time.Now().Add(5 * time.Minute)
-	if all, ok := t.Deadline(); ok && all.Add(-15*time.Second).Before(end) {
-		end = all.Add(-15 * time.Second)
-	}
-	ctx, cancel := context.WithDeadline(t.Context(), end)
+	ctx, cancel := nodetest.WithTimeout(t, 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -176,10 +176,22 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// WithTimeout returns a context that ends after limit, or 15 seconds before the deadline of the test binary if that
+// comes first. A wait that outlasted the binary would end in a panic, which reports no test as failed.
+func WithTimeout(t testing.TB, limit time.Duration) (context.Context, context.CancelFunc) {
+	// A benchmark has no deadline.
+	if test, ok := t.(*testing.T); ok {
+		if deadline, ok := test.Deadline(); ok {
+			limit = min(limit, time.Until(deadline)-15*time.Second)
+		}
+	}
+	return context.WithTimeout(t.Context(), limit)
+}
+
 // Start starts members concurrently, and waits until each is ready to serve reads.
 func (c *Cluster) Start(names ...string) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Minute)
+	ctx, cancel := WithTimeout(c.t, 3*time.Minute)
 	defer cancel()
 	c.Begin(ctx, names...)
 	for _, name := range names {
