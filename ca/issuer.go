@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/mldsa"
 	"crypto/rsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -49,6 +50,8 @@ func ParseIssuer(der []byte) (*x509.Certificate, error) {
 		cert.PublicKeyAlgorithm = x509.ECDSA
 	case ed25519.PublicKey:
 		cert.PublicKeyAlgorithm = x509.Ed25519
+	case *mldsa.PublicKey:
+		cert.PublicKeyAlgorithm = x509.MLDSA
 	}
 	var name pkix.RDNSequence
 	if _, err := asn1.Unmarshal(a.Subject, &name); err == nil { // the name is only for messages

@@ -5,7 +5,9 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/mldsa"
 	"crypto/rsa"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -15,8 +17,6 @@ import (
 	"runtime"
 	"strings"
 
-	"filippo.io/mldsa"
-	mldsax509 "filippo.io/mldsa/x509"
 	"github.com/emmansun/gmsm/sm2"
 	"go.step.sm/crypto/pemutil"
 
@@ -217,7 +217,7 @@ func CanonicalKeyFile(data []byte) (spki []byte, err error) {
 	if block == nil || block.Type != "PRIVATE KEY" {
 		return nil, errors.New("no PKCS#8 private key")
 	}
-	key, err := mldsax509.ParsePKCS8PrivateKey(block.Bytes)
+	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
 		return nil, errors.New("the private key does not parse")
 	}

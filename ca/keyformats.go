@@ -4,19 +4,19 @@ import (
 	"bytes"
 	"crypto"
 	"crypto/ecdsa"
+	"crypto/mldsa"
 	"crypto/sha3"
+	"crypto/x509"
 	"encoding/asn1"
 	"errors"
 	"fmt"
 
-	"filippo.io/mldsa"
-	mldsax509 "filippo.io/mldsa/x509"
 	"github.com/emmansun/gmsm/sm2"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
-// This file encodes the keys that crypto/x509 does not know: SM2, and ML-DSA before Go 1.27.
+// This file encodes the keys that crypto/x509 does not know: SM2, and ML-DSA in OpenSSL's default form.
 
 // pkcs8 is a PrivateKeyInfo (RFC 5208 section 5).
 type pkcs8 struct {
@@ -39,7 +39,7 @@ func sm2Identifier() asn1.RawValue {
 // SPKI returns a public key as a DER SubjectPublicKeyInfo.
 func SPKI(pub crypto.PublicKey) ([]byte, error) {
 	if !sm2.IsSM2PublicKey(pub) {
-		return mldsax509.MarshalPKIXPublicKey(pub)
+		return x509.MarshalPKIXPublicKey(pub)
 	}
 	key := pub.(*ecdsa.PublicKey)
 	point := make([]byte, 65)
@@ -55,7 +55,7 @@ func SPKI(pub crypto.PublicKey) ([]byte, error) {
 func MarshalKey(key crypto.Signer) ([]byte, error) {
 	private, ok := key.(*sm2.PrivateKey)
 	if !ok {
-		return mldsax509.MarshalPKCS8PrivateKey(key)
+		return x509.MarshalPKCS8PrivateKey(key)
 	}
 	inner, err := asn1.Marshal(ecPrivateKey{Version: 1, Scalar: private.D.FillBytes(make([]byte, 32))})
 	if err != nil {

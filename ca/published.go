@@ -33,7 +33,7 @@ func ParsePublished(der []byte) (*x509.Certificate, error) {
 }
 
 // CheckReadable returns a refusal with reason.UnreadableByTLS if the ledger can read a CA-issued certificate and
-// crypto/tls cannot. It returns nil for all other input, and does not object to SM2 or ML-DSA keys.
+// crypto/tls cannot. It returns nil for all other input, and does not object to SM2 keys.
 //
 // The check is advice for whoever publishes. Consensus must not use it, because the result depends on Go's version.
 func CheckReadable(der []byte) *reason.Error {

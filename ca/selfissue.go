@@ -145,13 +145,13 @@ func KeyID(pub crypto.PublicKey) ([32]byte, error) {
 
 // CheckWithX509 checks that crypto/x509 can parse a certificate and verify its self-signature. It is an advisory check
 // for submission and for tests. Consensus must not use it, because the result can change between Go releases. It skips
-// the signatures of SM2 and ML-DSA keys.
+// the signatures of SM2 keys.
 func CheckWithX509(der []byte) error {
 	c, err := ParseCertificate(der)
 	if err != nil {
 		return fmt.Errorf("crypto/x509: %w", err)
 	}
-	if extendedKind(c.RawSubjectPublicKeyInfo) != 0 {
+	if isSM2(c.RawSubjectPublicKeyInfo) {
 		return nil
 	}
 	if err := c.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature); err != nil {

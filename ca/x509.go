@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
-// This file extends crypto/x509 to SM2, and to ML-DSA, which it learns in Go 1.27. Call these functions in place of
-// those of crypto/x509 for the certificates of devices and of vendors' CAs.
+// This file extends crypto/x509 to SM2. Call these functions in place of those of crypto/x509 for the certificates of
+// devices and of vendors' CAs.
 
 // elements returns the elements of a SEQUENCE, with their headers. They alias der.
 func elements(der []byte) (all [][]byte) {
@@ -42,13 +42,8 @@ func sequence(all ...[]byte) []byte {
 	return b.BytesOrPanic()
 }
 
-// extendedKind returns the kind of the key in a SubjectPublicKeyInfo if it is SM2 or ML-DSA, and otherwise 0.
-func extendedKind(spki []byte) profile.KeyKind {
-	if kind := profile.KindOf(first(spki)); kind == profile.SM2 || kind.PostQuantum() {
-		return kind
-	}
-	return 0
-}
+// isSM2 reports whether a SubjectPublicKeyInfo has an SM2 key.
+func isSM2(spki []byte) bool { return profile.KindOf(first(spki)) == profile.SM2 }
 
 // parseSigned calls a parser of crypto/x509 on a certificate or a request. That refuses an unknown curve, but skips a
 // key with an unknown OID, so parseSigned changes the OID of an SM2 key. The result aliases the parser's input, so its
@@ -56,7 +51,7 @@ func extendedKind(spki []byte) profile.KeyKind {
 func parseSigned[T any](der []byte, parse func([]byte) (*T, error)) (*T, error) {
 	der = bytes.Clone(der)
 	for _, field := range elements(first(der)) {
-		if extendedKind(field) == profile.SM2 {
+		if isSM2(field) {
 			algorithm := first(field)
 			algorithm[5] ^= 1
 			defer func() { algorithm[5] ^= 1 }()
@@ -65,9 +60,9 @@ func parseSigned[T any](der []byte, parse func([]byte) (*T, error)) (*T, error) 
 	return parse(der)
 }
 
-// extendKey sets *key to the key in spki if that is SM2 or ML-DSA.
+// extendKey sets *key to the key in spki if that is SM2.
 func extendKey(key *any, spki []byte) error {
-	if extendedKind(spki) == 0 {
+	if !isSM2(spki) {
 		return nil
 	}
 	parsed, err := profile.ParseCertifiedKey(spki)
@@ -118,7 +113,7 @@ func SignedBy(der, spki []byte) bool {
 // CheckSignatureFrom is like cert.CheckSignatureFrom(parent).
 func CheckSignatureFrom(cert, parent *x509.Certificate) error {
 	switch {
-	case extendedKind(parent.RawSubjectPublicKeyInfo) == 0:
+	case !isSM2(parent.RawSubjectPublicKeyInfo):
 		return cert.CheckSignatureFrom(parent)
 	case !parent.IsCA || parent.KeyUsage != 0 && parent.KeyUsage&x509.KeyUsageCertSign == 0:
 		return x509.ConstraintViolationError{}
@@ -133,7 +128,7 @@ func CreateCertificate(
 	rand io.Reader, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer,
 ) ([]byte, error) {
 	subject, _ := SPKI(pub) // Both ways of signing report an unsupported key.
-	if signer, _ := SPKI(key.Public()); extendedKind(subject) == 0 && extendedKind(signer) == 0 {
+	if signer, _ := SPKI(key.Public()); !isSM2(subject) && !isSM2(signer) {
 		return x509.CreateCertificate(rand, template, parent, pub, key)
 	}
 	der, err := createUnverified(rand, template, parent, pub, key)
@@ -168,7 +163,7 @@ func createUnverified(
 func CreateRevocationList(
 	rand io.Reader, list *x509.RevocationList, issuer *x509.Certificate, key crypto.Signer,
 ) ([]byte, error) {
-	if extendedKind(issuer.RawSubjectPublicKeyInfo) == 0 {
+	if !isSM2(issuer.RawSubjectPublicKeyInfo) {
 		return x509.CreateRevocationList(rand, list, issuer, key)
 	}
 	var d draft

@@ -22,6 +22,7 @@ import (
 	"github.com/pires/go-proxyproto/tlvparse"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/gateway"
@@ -152,6 +153,15 @@ func TestTLSProxy(t *testing.T) {
 		t.Run(name, test)
 		bystander.wantOpen()
 	}
+
+	run("a device with the largest ML-DSA key connects", func(t *testing.T) {
+		device := n.PublishKind(t, "ACME-LATTICE", profile.MLDSA87)
+		testkit.Eventually(t, "the gateway admits the device", func() bool {
+			s := g.connect(t, &tls.Config{Certificates: []tls.Certificate{pairOf(device)}})
+			defer s.Close()
+			return strings.Contains(s.line(), "ACME-LATTICE")
+		})
+	})
 
 	run("a revocation ends open and half-closed connections, and no session resumes", func(t *testing.T) {
 		config := &tls.Config{

@@ -3,8 +3,7 @@ package ledger
 import (
 	"bytes"
 	"context"
-
-	"filippo.io/mldsa"
+	"crypto/mldsa"
 
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )

@@ -112,9 +112,6 @@ console.log(JSON.stringify(wrong));
 // javaScript runs the JavaScript verifier. Outside CI, it skips the test if Node is missing.
 func javaScript(t *testing.T, vectors []vector) [][2]string {
 	t.Helper()
-	if _, err := os.Stat("javascript/node_modules/@noble/post-quantum"); err != nil {
-		testtier.Missing(t, "npm's @noble/post-quantum")
-	}
 	return runNode(t, jsDriver, inJavaScript, vectors)
 }
 

@@ -155,10 +155,6 @@ func TestPackages(t *testing.T) {
 	t.Run("JavaScript", func(t *testing.T) {
 		t.Parallel()
 		testtier.Peer(t, "npm")
-		noble := testkit.Must(filepath.Abs("javascript/node_modules/@noble"))
-		if _, err := os.Stat(noble); err != nil {
-			testtier.Missing(t, "npm's @noble/post-quantum")
-		}
 		w := newWorkshop(t, "javascript")
 		w.write("package.json", []byte("{}"))
 		w.expect(fromGuide(t, "npm pack")+"rm -r quorate", "\ngood", 0)
@@ -169,9 +165,6 @@ func TestPackages(t *testing.T) {
 		w.write("names.mjs", []byte(fromGuide(t, "import { readFileSync")+javaScriptNames))
 		w.expect("node names.mjs", reportedNames, 0)
 
-		w.use(named(t, storedVectors["post-quantum"]))
-		w.expect("./link --policy policy --status-proof cert.status cert.pem", "", 2)
-		testkit.Check(t, os.Symlink(noble, filepath.Join(w.dir, "node_modules/@noble")))
 		w.write("vectors.mjs", []byte(javaScriptVectors))
 		w.checkVectors("node vectors.mjs")
 	})

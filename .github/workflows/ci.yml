@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The tests need a process that reaps orphans, and Chromium needs shared memory. Many tests create network
       # and mount namespaces, and strongSwan opens /dev/net/tun. Docker's defaults allow neither.
       options: --privileged --init --shm-size 1g
@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 20
+          node-version: 26
       # Tests that cannot create namespaces are skipped, so the gate alone would not notice.
       - run: unshare --net --mount --pid --fork --mount-proc true
       # The workspace and HOME belong to the runner's user. As root, Quorate writes nothing below such a directory.

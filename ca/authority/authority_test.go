@@ -268,6 +268,9 @@ func TestCheckChain(t *testing.T) {
 	below := testkit.Must(authority.NewIssuingCA(caConfig("Below", other.Key, day), &unlimited, cfg.Key))
 	noCRLs := *cfg.Chain[0]
 	noCRLs.KeyUsage = x509.KeyUsageCertSign
+	latticeKey := newKey(profile.MLDSA44)
+	lattice := testkit.Must(authority.NewRoot(caConfig("ML-DSA Root", latticeKey, 3650*day)))
+	belowLattice := testkit.Must(authority.NewIssuingCA(caConfig("Below", other.Key, day), lattice, latticeKey))
 	for name, c := range map[string]struct {
 		chain []*x509.Certificate
 		key   crypto.Signer
@@ -280,6 +283,7 @@ func TestCheckChain(t *testing.T) {
 		"expired":       {cfg.Chain, cfg.Key, now.Add(1001 * day)},
 		"path too long": {append([]*x509.Certificate{below}, cfg.Chain...), other.Key, now},
 		"no cRLSign":    {[]*x509.Certificate{&noCRLs, cfg.Chain[1]}, cfg.Key, now},
+		"ML-DSA root":   {[]*x509.Certificate{belowLattice, lattice}, other.Key, now},
 	} {
 		wantCode(t, name, authority.CheckChain(c.chain, c.key.Public(), c.at), reason.CANotUsable)
 	}

@@ -126,8 +126,8 @@ func checkKeyOf(cert *x509.Certificate, key crypto.PublicKey) error {
 }
 
 // CheckChain reports whether a chain can serve as the issuing CA for a key. The chain has the issuing CA first and the
-// root last. Each certificate must be valid now and signed by the next, and the ledger must be able to register the
-// first. The error has the code reason.CANotUsable.
+// root last. Each certificate must be valid now and signed by the next, none may have an ML-DSA key, and the ledger
+// must be able to register the first. The error has the code reason.CANotUsable.
 func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) error {
 	if len(chain) == 0 {
 		return reason.New(reason.CANotUsable, "the chain has no certificate")
@@ -150,6 +150,9 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 		if now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
 			return reason.New(reason.CANotUsable, "%q is valid only from %s to %s", cert.Subject,
 				cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
+		}
+		if cert.PublicKeyAlgorithm == x509.MLDSA {
+			return reason.New(reason.CANotUsable, "%q has an ML-DSA key, which most clients cannot verify; use a CA with an ECDSA, RSA or Ed25519 key", cert.Subject)
 		}
 		if err := CheckPathLength(cert, i); err != nil {
 			return err

@@ -28,8 +28,7 @@ type PublicKey struct {
 // ID returns the key id, which is the SHA-256 hash of the SPKI.
 func (k *PublicKey) ID() [32]byte { return sha256.Sum256(k.SPKI) }
 
-// Public returns the key in the form of its library. An SM2 key is an *ecdsa.PublicKey, and an ML-DSA key is from
-// filippo.io/mldsa.
+// Public returns the key in the form of its library. An SM2 key is an *ecdsa.PublicKey.
 func (k *PublicKey) Public() crypto.PublicKey {
 	switch k.Kind.Algorithm().family {
 	case familyEd25519:

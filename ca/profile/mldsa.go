@@ -2,8 +2,7 @@ package profile
 
 import (
 	"bytes"
-
-	"filippo.io/mldsa"
+	"crypto/mldsa"
 
 	"github.com/quorate-pki/quorate/reason"
 )

@@ -23,7 +23,7 @@ func TestStrictJSON(t *testing.T) {
 		`{"list":[{"port":1},{"port":1,"PORT":2}]}`: "list[1].PORT appears twice",
 		`{"name":"a"} {"name":"b"}`:                 "unexpected data",
 		`{"nam":"a"}`:                               "unknown field",
-		`{"name":"a"`:                               "unexpected EOF",
+		`{"name":"a"`:                               "unexpected end",
 		`{"name":1}`:                                "cannot unmarshal",
 		``:                                          "EOF",
 	} {

@@ -70,6 +70,15 @@ func TestFleetMigration(t *testing.T) {
 	s.fails(`quorate device list --algorithm dsa`, `bad-filter`)
 	s.fails(`openssl cmp -cmd ir -server $HTTP/.well-known/cmp -trusted $CA -cert new/cert.pem -key new/key.pem \
 		-extracerts new/cert.pem -subject /CN=anything -certout new/second.pem`, `key-not-accepted.*ML-DSA-44`)
+
+	// The page says that OpenSSL withholds its certificate from EST. The cause is that crypto/tls omits ML-DSA from
+	// signature_algorithms_cert (go.dev/issue/82536). When that changes, correct the page.
+	s.run(`body=$(openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout new/est.key \
+			-subj /CN=anything -outform DER | openssl base64 -A)
+		printf '%s\r\n' 'POST /.well-known/est/simpleenroll HTTP/1.0' 'Content-Type: application/pkcs10' \
+			"Content-Length: ${#body}" '' "$body" |
+			openssl s_client -quiet -connect ${URL#https://} -CAfile $CA -cert new/cert.pem -key new/key.pem`,
+		`client-unauthenticated.*needs a TLS client certificate`)
 }
 
 // TestDevicesSign has OpenSSL create a CA and two devices for each algorithm, and uses every signature of theirs.

@@ -51,7 +51,7 @@ func TestLicenceFiles(t *testing.T) {
 	files := fstest.MapFS{}
 	for name, text := range map[string]string{
 		"licences":           string(read(t, "../../deploy/licences")),
-		"go.mod":             "module app\ngo 1.26\nrequire lib.example v1.0.0\nreplace lib.example => ./lib\n",
+		"go.mod":             "module app\ngo 1.27\nrequire lib.example v1.0.0\nreplace lib.example => ./lib\n",
 		"main.go":            "package main\nimport _ \"lib.example/a/b\"\n",
 		"lib/go.mod":         "module lib.example\n",
 		"lib/a/b/b.go":       "package b\n",

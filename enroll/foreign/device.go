@@ -52,6 +52,11 @@ func keyID(cert *x509.Certificate) string {
 // link names a certificate as a CRL does.
 func link(issuerKey string, serial *big.Int) string { return issuerKey + ":" + serial.Text(16) }
 
+// hasUsableKey reports whether a foreign CA may have the certificate's type of key.
+func hasUsableKey(cert *x509.Certificate) bool {
+	return slices.Contains([]x509.PublicKeyAlgorithm{x509.RSA, x509.ECDSA, x509.Ed25519}, cert.PublicKeyAlgorithm)
+}
+
 func issued(parent, cert *x509.Certificate) bool {
 	return bytes.Equal(cert.RawIssuer, parent.RawSubject) && cert.CheckSignatureFrom(parent) == nil
 }
@@ -135,7 +140,7 @@ func (v *vendor) verify(cert *x509.Certificate, sent []*x509.Certificate, now ti
 	for i := 0; i < len(known); i++ {
 		opts.Intermediates.AddCert(known[i])
 		for _, c := range sent {
-			if c.IsCA && !slices.ContainsFunc(known, c.Equal) && issued(known[i], c) {
+			if c.IsCA && hasUsableKey(c) && !slices.ContainsFunc(known, c.Equal) && issued(known[i], c) {
 				known = append(known, c)
 			}
 		}

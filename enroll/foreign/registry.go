@@ -133,7 +133,7 @@ func parse(ca CA) (v *vendor, err error) {
 		if err != nil {
 			return nil, refused("certificate %d: %v", i+1, err)
 		}
-		if cert.PublicKey == nil {
+		if !hasUsableKey(cert) {
 			return nil, refused("the key of %q is not RSA, ECDSA or Ed25519", cert.Subject)
 		}
 		if !cert.IsCA && cert.Version > 1 {

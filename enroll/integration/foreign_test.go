@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
+	"crypto/mldsa"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -43,6 +44,13 @@ type outsider struct {
 func (f *fixture) certify(parent *outsider, name string, edits ...func(*x509.Certificate)) *outsider {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	testkit.Check(f.t, err)
+	return f.certifyKey(parent, name, key, edits...)
+}
+
+// certifyKey is like certify, for a given key.
+func (f *fixture) certifyKey(
+	parent *outsider, name string, key crypto.Signer, edits ...func(*x509.Certificate),
+) *outsider {
 	c := &x509.Certificate{
 		Subject:               pkix.Name{SerialNumber: name},
 		NotBefore:             time.Now().Add(-48 * time.Hour),
@@ -156,6 +164,14 @@ func testForeignChains(f *fixture) {
 		f.certify(root, "", func(c *x509.Certificate) { c.Subject.Organization = []string{"x"} }))
 	f.refuseForeign(reason.ClientExpired, "Old CA", f.certify(old, "OUT-2"), old.Certificate)
 	f.refuseForeign(reason.ClientExpired, "OUT-3", f.certify(root, "OUT-3", expired))
+
+	// crypto/x509 would verify this chain.
+	lattice := f.certifyKey(root, "Lattice CA", testkit.Must(mldsa.GenerateKey(mldsa.MLDSA44())))
+	f.refuseForeign(reason.ClientNotPublished, "Lattice CA", f.certify(lattice, "OUT-4"), lattice.Certificate)
+	refused := f.Foreign().Add(f.t.Context(), foreign.CA{Name: "foreign-lattice", Certificates: [][]byte{lattice.Raw}})
+	if refused == nil || !strings.Contains(refused.Error(), "not RSA, ECDSA or Ed25519") {
+		f.t.Errorf("registering an ML-DSA CA: %v", refused)
+	}
 
 	// The first contact survives a transaction that does not reach the ledger, and may certify the identity key.
 	c, err := f.Authenticate(f.t.Context(), device.Certificate, old.Certificate, sub.Certificate)

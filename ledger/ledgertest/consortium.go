@@ -6,14 +6,13 @@ import (
 	"cmp"
 	"crypto"
 	"crypto/ed25519"
+	"crypto/mldsa"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"strings"
 	"sync"
 	"time"
-
-	"filippo.io/mldsa"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"

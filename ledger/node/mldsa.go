@@ -3,11 +3,10 @@ package node
 import (
 	"bytes"
 	"context"
+	"crypto/mldsa"
 	"fmt"
 	"slices"
 	"time"
-
-	"filippo.io/mldsa"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"

@@ -1,5 +1,3 @@
-// These packages of transparency-dev/formats need filippo.io/mldsa, which nothing else here uses.
-
 package tlog_test
 
 import (

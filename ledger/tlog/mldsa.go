@@ -2,12 +2,11 @@ package tlog
 
 import (
 	"crypto"
+	"crypto/mldsa"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
-
-	"filippo.io/mldsa"
 )
 
 // CosignMLDSA returns an ML-DSA-44 cosignature (type 0x06) on c by the verifier key v, whose private half is key. time

@@ -3,6 +3,7 @@ package tlog
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/mldsa"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
@@ -11,8 +12,6 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"filippo.io/mldsa"
 )
 
 // Signature types of c2sp.org/signed-note. Each has its own key ids and its own signed message.

@@ -1,6 +1,5 @@
 // Verifies offline that a certificate is published on a Quorate ledger, and is good. The package follows
-// docs/reference/formats/README.md. It does not follow changes of membership. A post-quantum trust policy needs the
-// optional package @noble/post-quantum.
+// docs/reference/formats/README.md. It does not follow changes of membership.
 import { check } from "./verify.mjs";
 
 const INDETERMINATE = ["stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired"];

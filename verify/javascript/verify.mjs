@@ -5,8 +5,6 @@ import zlib from "node:zlib";
 
 import { Names } from "./names.mjs";
 
-const { ml_dsa44 } = await import("@noble/post-quantum/ml-dsa.js").catch(() => ({}));
-
 class Refused extends Error {}
 const refuse = (slug) => { throw new Refused(slug); };
 const need = (condition, slug) => { if (!condition) refuse(slug); };
@@ -229,18 +227,19 @@ function parseNote(raw) {
     return { body: bytes(body), origin, size: decimal(size, MAX63), root: hash64(root), signatures };
   });
 }
+// These bytes precede a raw key in its SubjectPublicKeyInfo (RFC 8410 section 4, and RFC 9881 section 4).
 const ED25519 = Buffer.from("302a300506032b6570032100", "hex");
-function signedBy(key, message, signature) {
-  const k = crypto.createPublicKey({ key: Buffer.concat([ED25519, key]), format: "der", type: "spki" });
+const MLDSA44 = Buffer.from("30820532300b06096086480165030403110382052100", "hex");
+function signedBy(key, message, signature, algorithm = ED25519) {
+  const k = crypto.createPublicKey({ key: Buffer.concat([algorithm, key]), format: "der", type: "spki" });
   return crypto.verify(null, message, k, signature);
 }
 // cosignedMLDSA verifies an ML-DSA-44 cosignature, which covers the subtree from entry 0 to the checkpoint's size.
 function cosignedMLDSA(k, note, sig) {
-  if (ml_dsa44 === undefined) throw new Error("a post-quantum policy needs the package @noble/post-quantum");
   const counted = (s) => bytes(String.fromCharCode(s.length) + s), range = Buffer.alloc(16);
   range.writeBigUInt64BE(note.size, 8);
   const message = Buffer.concat([bytes("subtree/v1\n\0"), counted(k.name), sig.subarray(0, 8), counted(note.origin), range, note.root]);
-  return ml_dsa44.verify(sig.subarray(8), message, k.key);
+  return signedBy(k.key, message, sig.subarray(8), MLDSA44);
 }
 // trust verifies a checkpoint's signatures. It returns the q-th latest cosignature time. No larger tree was final
 // before that time.

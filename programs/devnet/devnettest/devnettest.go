@@ -117,8 +117,14 @@ func (n *Net) Announcer(t testing.TB) *httptest.Server {
 // Publish generates a small cell of acme-cells and publishes its certificate. The serial must start with "ACME-".
 func (n *Net) Publish(t testing.TB, serial string) Device {
 	t.Helper()
+	return n.PublishKind(t, serial, profile.P256)
+}
+
+// PublishKind is like Publish, for a device with another kind of key.
+func (n *Net) PublishKind(t testing.TB, serial string, kind profile.KeyKind) Device {
+	t.Helper()
 	p, _ := profile.ByName("small-cell")
-	key, err := ca.GenerateKey(profile.P256, rand.Reader)
+	key, err := ca.GenerateKey(kind, rand.Reader)
 	testkit.Check(t, err)
 	der, err := ca.SelfIssue(ca.SelfIssueConfig{
 		Profile:      p,

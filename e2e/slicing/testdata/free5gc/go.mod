@@ -1,6 +1,6 @@
 module free5gc
 
-go 1.26.2
+go 1.27.0
 
 require github.com/free5gc/openapi v1.3.0
 

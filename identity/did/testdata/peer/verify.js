@@ -1,11 +1,8 @@
 // Usage: node verify.js NODE_URL JWT
 //
 // Resolves the JWT's key id with did-resolver, verifies the JWT with that key, and prints its claims.
-import { webcrypto } from "node:crypto";
 import { decodeProtectedHeader, importJWK, jwtVerify } from "jose";
 import { resolverAt } from "./resolver.js";
-
-globalThis.crypto ??= webcrypto; // Node.js 18 has no such global.
 
 const [node, jwt] = process.argv.slice(2);
 

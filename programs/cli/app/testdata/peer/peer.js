@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { clientAuthenticationAnonymous, Oauth2Client } from "@openid4vc/oauth2";
 import { Openid4vciClient } from "@openid4vc/openid4vci";
 import { setGlobalConfig } from "@openid4vc/utils";
-import { SDJwtVcInstance } from "@sd-jwt/sd-jwt-vc";
+import { SdJwtVcInstance } from "@sd-jwt/sd-jwt-vc";
 import jsQR from "jsqr";
 import { PNG } from "pngjs";
 
@@ -12,7 +12,7 @@ const options = (key) => ({ key, format: "jwk", dsaEncoding: "ieee-p1363" });
 const signWith = (jwk) => (data) => crypto.sign("sha256", Buffer.from(data), options(jwk)).toString("base64url");
 const verifyWith = (jwk, data, signature) => crypto.verify("sha256", Buffer.from(data), options(jwk), Buffer.from(signature, "base64url"));
 const now = Math.floor(Date.now() / 1000);
-const library = (config) => new SDJwtVcInstance({
+const library = (config) => new SdJwtVcInstance({
   hasher: (data) => crypto.createHash("sha256").update(data).digest(),
   hashAlg: "sha-256",
   saltGenerator: () => crypto.randomBytes(16).toString("base64url"),
@@ -21,7 +21,6 @@ const library = (config) => new SDJwtVcInstance({
   ...config,
 });
 
-const encode = (value) => Buffer.from(JSON.stringify(value)).toString("base64url");
 const part = (jwt, n) => JSON.parse(Buffer.from(jwt.split(".")[n], "base64url"));
 
 // publishedKeys returns the keys in the metadata of an issuer, as SD-JWT VC describes.
@@ -41,10 +40,7 @@ const commands = {
       generateRandom: (n) => crypto.randomBytes(n),
       hash: (data) => crypto.createHash("sha256").update(data).digest(),
       clientAuthentication: clientAuthenticationAnonymous(),
-      signJwt({ publicJwk }, { header, payload }) {
-        const data = `${encode(header)}.${encode(payload)}`;
-        return { jwt: `${data}.${signWith(keys.get(publicJwk.x))(data)}`, signerJwk: publicJwk };
-      },
+      signJws: ({ publicJwk }, { signingInput }) => ({ signature: signWith(keys.get(publicJwk.x))(signingInput), signerJwk: publicJwk }),
     };
     const client = new Openid4vciClient({ callbacks });
     const credentialOffer = await client.resolveCredentialOffer(offer);
