@@ -5,7 +5,7 @@ PROGRAMS = quorate quorate-node quorate-gateway quorate-scenarios
 VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' internal/release/release.go)
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SBOM ?= go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
-NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 # With PKCS11=1 the programs can use hardware modules. They then need a C compiler to build, and libc to run.
 PKCS11 ?= 0
 # A release has the newest patch of the Go version in go.mod, which the go command downloads if necessary. go.mod itself

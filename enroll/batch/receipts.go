@@ -42,6 +42,7 @@ func (r *journalRecord) pack(receipts []Receipt) error {
 	if err != nil {
 		return err
 	}
+	//lint:ignore SA1019 A file of receipts is in S2, and the library still supports it.
 	r.Packed = s2.Encode(nil, raw)
 	return nil
 }

@@ -65,6 +65,7 @@ func Refer(ctx context.Context, l registry.Ledger, r *Request, home string, f Re
 // Disclose encrypts a result to the regulator, as the home operator. It returns the answer only after the ledger has
 // accepted its hash, which requires both approvals.
 func Disclose(ctx context.Context, l registry.Ledger, r *Request, result Result) (Answer, error) {
+	//lint:ignore SA1019 A request names an X25519 key. docs/concepts/post-quantum.md states the risk.
 	recipient, err := age.ParseX25519Recipient(r.Recipient)
 	if err != nil {
 		return Answer{}, reason.New(reason.DisclosureMismatch, "the request's recipient is not an age public key")

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	//lint:ignore SA1019 The format uses RFC 9497, which has no post-quantum suite.
 	"github.com/cloudflare/circl/oprf"
 	"golang.org/x/sync/errgroup"
 

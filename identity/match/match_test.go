@@ -369,6 +369,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 }
 
 func FuzzElements(f *testing.F) {
+	//lint:ignore SA1019 The format uses RFC 9497, which has no post-quantum suite.
 	f.Add(testkit.Must(encodeElements([]group.Element{group.Ristretto255.Generator()})))
 	f.Add(make([]byte, elementSize))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -15,6 +15,7 @@ import (
 	"sort"
 	"sync"
 
+	//lint:ignore SA1019 The format uses RFC 9497, which has no post-quantum suite.
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/quorate-pki/quorate/internal/outbound"

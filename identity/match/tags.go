@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/cloudflare/circl/group"
+	//lint:ignore SA1019 The format uses RFC 9497, which has no post-quantum suite.
 	"github.com/cloudflare/circl/oprf"
 	"golang.org/x/text/unicode/norm"
 )
@@ -113,6 +114,7 @@ func encodeElements(elements []group.Element) ([]byte, error) {
 // decodeElements decodes one or more elements. It rejects the identity element, as RFC 9497, section 3.3 requires.
 func decodeElements(data []byte) (elements []group.Element, ok bool) {
 	for ; len(data) >= elementSize; data = data[elementSize:] {
+		//lint:ignore SA1019 The format uses RFC 9497, which has no post-quantum suite.
 		e := group.Ristretto255.NewElement()
 		if e.UnmarshalBinary(data[:elementSize]) != nil || e.IsIdentity() {
 			return nil, false

@@ -201,6 +201,7 @@ func (m *making) encryption() ([]age.Recipient, error) {
 	case m.passphraseFile != "" && len(m.recipients) > 0:
 		return nil, errors.New("give either --encrypt-to or --passphrase-file")
 	case len(m.recipients) > 0:
+		//lint:ignore SA1019 The user chooses the recipients, and age-keygen may have made classical ones.
 		return age.ParseRecipients(strings.NewReader(strings.Join(m.recipients, "\n")))
 	case m.passphraseFile == "":
 		return nil, nil

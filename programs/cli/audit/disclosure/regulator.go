@@ -85,6 +85,7 @@ func ensureKey(path string) (*age.X25519Identity, error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return readKey(path)
 	}
+	//lint:ignore SA1019 A request names an X25519 key. docs/concepts/post-quantum.md states the risk.
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, err
