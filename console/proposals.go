@@ -132,7 +132,12 @@ func proposalPage(r *request) error {
 	for _, v := range p.Votes {
 		votes.Row(r.memberName(v.Member), r.Status(v.Choice.String()), r.entryLink(v.LogIndex))
 	}
+	inAdvance := r.members.ApprovedInAdvance(p.Bodies)
 	for _, m := range r.members.Members {
+		if inAdvance != nil && inAdvance.Number == m.Number {
+			votes.Row(view.Text(m.Name), r.Status("approved in advance"), view.Cell{})
+			continue
+		}
 		if p.State == ledger.ProposalOpen &&
 			!slices.ContainsFunc(p.Votes, func(v ledger.MemberVote) bool { return v.Member == m.Number }) {
 			votes.Row(view.Text(m.Name), r.Status("not voted"), view.Cell{})

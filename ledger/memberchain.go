@@ -34,8 +34,8 @@ type MemberSignature struct {
 // that adds a member only admits it as a candidate, and becomes active with [Ready].
 type MemberSetChange struct {
 	Document []byte `cbor:"1,keyasint"`
-	// Signatures are by governance keys in the document, sorted by key id and distinct. They must include the signature
-	// of a member that is new or has new keys.
+	// Signatures are by governance keys in the document or in its predecessor, sorted by key id and distinct. They must
+	// include the signature of a member that is new or has new keys. See also [MemberSet.ApprovedInAdvance].
 	Signatures []MemberSignature `cbor:"2,keyasint"`
 	// Delay is the channel's minimum activation delay from its second member on. Only the change that adds that member
 	// may have it. If it is nil, the channel keeps its delay, or gets DefaultDelay if it has none.
@@ -296,6 +296,41 @@ func (m *MemberSet) Consented(next *MemberSet, signed map[Hash]bool) *reason.Err
 	for _, x := range append(added, changed...) {
 		if !signed[Sum(x.Keys[KeyGovernance])] {
 			return reason.New(reason.MemberConsent, "%q has not signed document %d", x.Name, next.Number)
+		}
+	}
+	return nil
+}
+
+// ApprovedInAdvance returns the member that has approved a proposal before it was made, or nil. bodies are the
+// proposal's operations, and m is the current set. Such a member has no vote, and all the others decide.
+//
+// A member approves in advance by signing the next set with the governance key that this set replaces. That counts only
+// if the proposal has no other operation, and if the quorum is all of several members. The thief of that key could
+// otherwise keep it for ever, by rejecting the proposal or by using up the key's allowance. ApprovedInAdvance does not
+// verify the signature, because the ledger accepts no proposal with an invalid one.
+func (m *MemberSet) ApprovedInAdvance(bodies [][]byte) *Member {
+	if len(bodies) != 1 || len(m.Members) == 1 || m.Quorum < uint64(len(m.Members)) {
+		return nil
+	}
+	_, args, err := ParseBody(bodies[0])
+	if err != nil {
+		return nil
+	}
+	change, ok := args.(*MemberSetChange)
+	if !ok {
+		return nil
+	}
+	next, err := ParseMemberSet(change.Document)
+	if err != nil || next.Number != m.Number+1 {
+		return nil
+	}
+	for i := range m.Members {
+		member := &m.Members[i]
+		key := Sum(member.Keys[KeyGovernance])
+		replaced := next.ByNumber(member.Number) != nil && next.GovernanceKey(key) == nil
+		signed := slices.ContainsFunc(change.Signatures, func(s MemberSignature) bool { return s.Key == key })
+		if replaced && signed {
+			return member
 		}
 	}
 	return nil

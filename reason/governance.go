@@ -40,6 +40,8 @@ var (
 		"Too few members have just confirmed that they can dial the candidate and that it has caught up.")
 	MemberJoining = code(318, "member-joining",
 		"Another organisation is becoming a member, and members join one at a time. Try again once it has joined, or withdraw its admission.")
+	ApprovedInAdvance = code(319, "approved-in-advance",
+		"The member has signed this replacement of its governance key, so only the other members vote on it. To stop it, ask one of them to reject it.")
 	RegistrationForm = code(320, "registration-form",
 		"A field of the registration is missing, too long, or contradicts another.")
 	NameTaken = code(321, "name-taken",

@@ -147,7 +147,7 @@ func (p *Page) Status(status string) Cell {
 // ToneOf returns the colour of a status: "good", "warn", "bad" or "plain".
 func ToneOf(status string) string {
 	switch status {
-	case "good", "valid", "active", "healthy", "online", "in effect", "approve", "done":
+	case "good", "valid", "active", "healthy", "online", "in effect", "approve", "approved in advance", "done":
 		return "good"
 	case "suspended", "expired", "paused", "open", "waiting", "late", "warning":
 		return "warn"

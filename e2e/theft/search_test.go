@@ -29,7 +29,7 @@ import (
 )
 
 // sample is the number of histories in the gate. Their seeds are fixed, and together they use every move.
-const sample = 36
+const sample = 54
 
 func TestThiefIsEvicted(t *testing.T) {
 	p := readPage(t)
@@ -47,7 +47,9 @@ func TestThiefIsEvicted(t *testing.T) {
 	worked, finished := map[string]bool{}, 0
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			newWorld(t, seed, facts, worked).history(p, seed)
+			turn := seed / uint64(len(kinds()))
+			members := []int{4, 4, 4, 4, 3, 2}[turn%6]
+			newWorld(t, seed, members, facts, worked).history(p, seed)
 			finished++
 		})
 	}
@@ -62,6 +64,7 @@ func TestThiefIsEvicted(t *testing.T) {
 type page struct {
 	procedures map[string][]int // the numbers of the steps, by kind of key
 	headings   map[int]string
+	first      int // the step that comes first if every vote needs a stolen governance key
 }
 
 func readPage(t *testing.T) *page {
@@ -81,6 +84,11 @@ func readPage(t *testing.T) *page {
 	if !slices.Equal(slices.Sorted(maps.Keys(p.procedures)), slices.Sorted(slices.Values(kinds()))) {
 		t.Fatalf("the page has other keys than the search: %v", p.procedures)
 	}
+	first := regexp.MustCompile(`take step (\d+) first`).FindStringSubmatch(text)
+	if first == nil {
+		t.Fatal("the page does not say which step comes first with up to three members")
+	}
+	p.first = testkit.Must(strconv.Atoi(first[1]))
 	return p
 }
 
@@ -95,7 +103,8 @@ func (w *world) history(p *page, seed uint64) {
 	turn := seed / uint64(len(kinds()))
 	several := []string{kind}
 	for _, other := range kinds() {
-		if other != kind && w.rng.IntN(3) == 0 {
+		decisive := other == governanceKey && w.needsEverybody() // No vote passes without that key.
+		if other != kind && (decisive || w.rng.IntN(3) == 0) {
 			several = append(several, other)
 		}
 	}
@@ -267,7 +276,7 @@ func (w *world) checkLeftovers() {
 		case *ledger.Vote:
 			p := proposals[op.Proposal]
 			cast := func(v ledger.MemberVote) bool { return v.LogIndex == d.index }
-			counts = p.State.Live() && slices.ContainsFunc(p.Votes, cast)
+			counts = op.Choice != ledger.Abstain && p.State.Live() && slices.ContainsFunc(p.Votes, cast)
 		}
 		if counts {
 			w.fail("the thief's %T at %d still counts", d.args, d.index)

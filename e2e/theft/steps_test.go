@@ -5,6 +5,7 @@ package theft
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
@@ -92,16 +93,22 @@ func (w *world) replaceAdmin() {
 }
 
 func (w *world) replaceMemberKeys() {
+	previous := w.governance()
 	w.generation++
 	var purposes []uint64
 	for purpose := ledger.KeyLog; purpose <= ledger.LastKey; purpose++ {
 		purposes = append(purposes, purpose)
 	}
+	w.names[w.id(w.governance())] = w.governance()
 	w.secret = append(w.secret, w.governance())
 	document := w.c.After(testkit.Must(w.log.State.Members()), w.c.Rotates(owner, w.generation, purposes...))
-	change := ledger.MemberSetChange{Document: document, Signatures: w.c.SignSet(document, w.governance())}
-	votes := w.c.SignSet(document, "ca-a/governance", "ca-b/governance", "ca-c/governance")
-	w.vote(0, ledger.EncodeBody(ledger.OpMemberSet, change), votes...)
+	signers := []string{w.governance()}
+	if w.needsEverybody() {
+		signers = append(signers, previous)
+	}
+	change := ledger.MemberSetChange{Document: document, Signatures: w.c.SignSet(document, signers...)}
+	votes := w.c.SignSet(document, strings.Fields(w.otherKeys())...)
+	w.voteBy(w.otherKeys(), 0, ledger.EncodeBody(ledger.OpMemberSet, change), votes)
 }
 
 func (w *world) restoreQuotas() {
@@ -157,7 +164,7 @@ func (w *world) returnDevices() {
 	for _, d := range w.thief.allDevices() {
 		switch k := w.current(d); {
 		case k.HolderID == w.c.Org(accomplice):
-			w.giveBack(d, quorum)
+			w.giveBack(d, w.quorum())
 		case k.HolderID == w.c.Org(owner) && d.vendor == accomplice:
 			w.giveBack(d, w.admins)
 		case k.Holder() == w.c.Org(owner) && k.Activation != nil && k.Activation.LogIndex >= w.thief.from:
@@ -296,7 +303,12 @@ func (w *world) evict(p *page) {
 			numbers[n] = true
 		}
 	}
-	for _, n := range slices.Sorted(maps.Keys(numbers)) {
+	order := slices.Sorted(maps.Keys(numbers))
+	if w.needsEverybody() && slices.Contains(w.thief.stolen, governanceKey) {
+		order = slices.DeleteFunc(order, func(n int) bool { return n == p.first })
+		order = slices.Insert(order, 0, p.first)
+	}
+	for _, n := range order {
 		w.thief.act(5)
 		w.note("step %d: %s", n, p.headings[n])
 		steps()[p.headings[n]](w)

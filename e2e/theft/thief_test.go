@@ -111,6 +111,13 @@ func moves() []move {
 		{"revoke the newest key in advance", adminKeys, reacts, func(th *thief, admins string) bool {
 			return th.do(admins, th.inAdvance(owner, th.seen))
 		}},
+		{"claim the newest key and blocklist it", adminKeys, reacts, func(th *thief, admins string) bool {
+			if !th.squat(owner, th.anyKey(lineKey), th.anyKey(caKey)) {
+				return false
+			}
+			d := &device{first: ledger.UnprovenID(th.w.c.Org(owner), th.w.id(th.seen))}
+			return th.do(admins, ledgertest.Change(th.w.change(d, ledger.Revoke, ledger.ScopeKey)))
+		}},
 		{"use up the quota", adminKeys, slow, func(th *thief, admins string) bool {
 			revoke := func() []byte { return th.inAdvance(owner, th.w.newKey("thief")) }
 			return th.fill(admins, 32, reason.QuotaDay, revoke)
@@ -240,10 +247,12 @@ func moves() []move {
 		{"vote", governanceKey, reacts, func(th *thief, key string) bool {
 			all := th.w.proposals()
 			index := slices.Max(slices.Collect(maps.Keys(all)))
-			choice := pick(th.w, []ledger.Choice{ledger.Approve, ledger.Reject})
+			choice := pick(th.w, []ledger.Choice{ledger.Approve, ledger.Reject, ledger.Abstain})
 			vote := ledger.Vote{Proposal: index, Choice: choice, Digest: all[index].Digest}
 			return th.do(key, ledger.EncodeBody(ledger.OpVote, vote))
 		}},
+		{"propose a governance key of its own", governanceKey, 0, (*thief).proposeOwnKey},
+		{"use up the allowance", governanceKey, slow, (*thief).flood},
 		{"withdraw the newest proposal", governanceKey, reacts, (*thief).withdrawNewest},
 		{"withdraw the newest proposal", adminKeys, reacts, (*thief).withdrawNewest},
 
@@ -467,9 +476,8 @@ func (th *thief) fill(signers string, size int, limit reason.Code, body func() [
 
 // flood fills the log with refused operations.
 func (th *thief) flood(signers string) bool {
-	bodies := slices.Repeat([][]byte{junk()}, ledger.MaxOperations)
-	for range 40 {
-		if th.send(signers, bodies...) == reason.AllowanceUsed {
+	for range 2000 {
+		if th.send(signers, junk()) == reason.AllowanceUsed {
 			return true
 		}
 	}
@@ -528,6 +536,16 @@ func (th *thief) inAdvance(org, key string) []byte {
 
 func (th *thief) crowdProposals(signers string) bool {
 	return th.fill(signers, 1, reason.TooManyProposals, th.w.proposeContract)
+}
+
+// proposeOwnKey asks the members to give the thief the owner's seat, and approves that in advance.
+func (th *thief) proposeOwnKey(stolen string) bool {
+	key := th.w.newKey("thief")
+	document := th.w.c.After(testkit.Must(th.w.log.State.Members()), func(next *ledger.MemberSet) {
+		next.ByName(owner).Keys[ledger.KeyGovernance] = th.w.c.SPKI(key)
+	})
+	change := ledger.MemberSetChange{Document: document, Signatures: th.w.c.SignSet(document, key, stolen)}
+	return th.do(stolen, th.w.propose(0, ledger.EncodeBody(ledger.OpMemberSet, change)))
 }
 
 func (th *thief) withdrawNewest(signers string) bool {

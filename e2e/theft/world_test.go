@@ -3,6 +3,7 @@
 package theft
 
 import (
+	"bytes"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
@@ -31,7 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/slicing"
 )
 
-// The organisations. Each is a vendor and an operator, and the owner is also one of four members.
+// The organisations. Each is a vendor and an operator, and the owner is also one of two to four members.
 const (
 	owner      = "ca-d"
 	partner    = "op-one" // is honest; it roams with the owner and sells devices to it
@@ -39,10 +40,7 @@ const (
 )
 
 // A key is a name from which ledgertest derives it. Spaces separate the keys that sign together.
-const (
-	proposer = "ca-a/governance"
-	quorum   = "ca-a/governance ca-b/governance ca-c/governance"
-)
+const proposer = "ca-a/governance"
 
 // The owner's limits are small, so that a thief can use them up.
 const (
@@ -71,6 +69,7 @@ type world struct {
 	c       *ledgertest.Consortium
 	facts   state.Facts
 	roaming *slicing.Follower // the partner's
+	others  []string          // the members apart from the owner
 
 	mu  sync.Mutex // guards log against the partner's requests
 	log *ledgertest.Chronicle
@@ -100,12 +99,13 @@ type device struct {
 	first          ledger.Hash
 }
 
-func newWorld(t *testing.T, seed uint64, facts state.Facts, worked map[string]bool) *world {
+func newWorld(t *testing.T, seed uint64, members int, facts state.Facts, worked map[string]bool) *world {
 	w := &world{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), c: ledgertest.WithoutGenesis(seed), facts: facts,
 		now: ledgertest.Start, worked: worked, names: map[ledger.Hash]string{}, links: map[slicing.ID]bool{},
 		admins: "ca-d/admin-1 ca-d/admin-2", spareAdmin: "ca-d/admin-3", generation: 1,
 		line: "ca-d/line", service: "ca-d/service", ca: "ca-d/ca",
+		others: []string{"ca-a", "ca-b", "ca-c"}[:members-1],
 	}
 	w.found()
 	w.follow()
@@ -133,6 +133,9 @@ func newWorld(t *testing.T, seed uint64, facts state.Facts, worked map[string]bo
 func (w *world) found() {
 	config, governance := w.c.GenesisConfig(4, ledgertest.Quotas{})
 	config.Namespaces, config.LineKeys = nil, nil
+	config.Members = slices.Delete(config.Members, len(w.others), 3)
+	governance = slices.Delete(governance, len(w.others), 3)
+	config.Quorum = uint64(2*len(config.Members)/3 + 1)
 	for i := range config.Organisations {
 		o := &config.Organisations[i]
 		if plmn(o.Name) == "" {
@@ -181,7 +184,9 @@ func (w *world) follow() {
 // view returns what the partner sees now.
 func (w *world) view() *slicing.View {
 	w.mu.Lock()
-	w.log.Cosign(w.now, "ca-a", "ca-b", "ca-c")
+	members := testkit.Must(w.log.State.Members())
+	w.log.Elect(members)
+	w.log.Cosign(w.now, members.Names()[:members.Quorum]...)
 	w.mu.Unlock()
 	testkit.Check(w.t, w.roaming.Update(w.t.Context()))
 	return w.roaming.View()
@@ -222,6 +227,9 @@ func (w *world) submit(signers string, bodies ...[]byte) ledger.Verdict {
 	if ledger.Announces(bodies[0], ledger.OpCall) {
 		options.Work = contract.MaxCallWork
 	}
+	if bytes.Equal(bodies[0], junk()) {
+		options.Weight = ledger.MaxWeight // It counts against the allowance, so a flood needs few operations.
+	}
 	raw := w.c.Tx(w.now, options, bodies, strings.Fields(signers)...)
 	tx := testkit.Must(ledger.ParseSubmission(raw, ledger.ForLedger))
 	// An honest leader orders only what passes this check.
@@ -247,11 +255,28 @@ func (w *world) must(signers string, body []byte, expected ...reason.Code) ledge
 	return v
 }
 
-// vote has the three other members decide on an operation, and waits until it has taken effect.
-func (w *world) vote(delay time.Duration, body []byte, signatures ...ledger.MemberSignature) {
+// needsEverybody reports whether the quorum is all members, which it is with up to three.
+func (w *world) needsEverybody() bool { return len(w.others) < 3 }
+
+// otherKeys returns the governance keys of the other members.
+func (w *world) otherKeys() string { return strings.Join(w.others, "/governance ") + "/governance" }
+
+// quorum returns the governance keys of a quorum. It includes the owner's only if it must.
+func (w *world) quorum() string {
+	if w.needsEverybody() {
+		return w.otherKeys() + " " + w.governance()
+	}
+	return w.otherKeys()
+}
+
+// vote has a quorum decide on an operation, and waits until it has taken effect.
+func (w *world) vote(delay time.Duration, body []byte) { w.voteBy(w.quorum(), delay, body, nil) }
+
+// voteBy is like vote for the given governance keys, and their signatures on a member set.
+func (w *world) voteBy(voters string, delay time.Duration, body []byte, signatures []ledger.MemberSignature) {
 	proposal := w.propose(delay, body)
 	index := w.must(proposer, proposal).LogIndex
-	w.must(quorum, ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+	w.must(voters, ledger.EncodeBody(ledger.OpVote, ledger.Vote{
 		Proposal: index, Choice: ledger.Approve, Digest: ledger.Sum(proposal), Signatures: signatures,
 	}))
 	if delay > 0 {

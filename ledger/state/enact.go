@@ -31,13 +31,15 @@ func majority(m *ledger.MemberSet) uint64 { return uint64(len(m.Members))/2 + 1 
 
 // A ballot combines the strictest requirements of all operations in a proposal.
 type ballot struct {
-	threshold       uint64
-	grants, removes bool // whether it must wait for the minimum delay, and whether it must not wait
+	voters          uint64 // how many members may vote
+	threshold       uint64 // how many of them must approve
+	grants, removes bool   // whether it must wait for the minimum delay, and whether it must not wait
 }
 
 // ballotOf returns the requirements of a proposal in the current state.
 func (f *applier) ballotOf(p *ledger.Propose) (ballot, *reason.Error) {
-	var b ballot
+	m := f.st.registry.newestSet().MemberSet
+	b := ballot{voters: uint64(len(m.Members))}
 	var operations []any
 	for _, raw := range p.Bodies {
 		h, args, refusal := f.parseProposed(raw)
@@ -45,12 +47,16 @@ func (f *applier) ballotOf(p *ledger.Propose) (ballot, *reason.Error) {
 			return b, refusal
 		}
 		k := h.kind(f.st, args)
-		b.threshold = max(b.threshold, k.threshold(f.st.registry.newestSet().MemberSet))
+		b.threshold = max(b.threshold, k.threshold(m))
 		b.grants = b.grants || k.effect&grantsPrivileges != 0
 		b.removes = b.removes || k.effect&removesPrivileges != 0
 		operations = append(operations, args)
 	}
 	b.grants = b.grants && !f.st.mayAdmitAtOnce(operations)
+	if m.ApprovedInAdvance(p.Bodies) != nil {
+		b.voters--
+		b.threshold--
+	}
 	return b, nil
 }
 

@@ -87,7 +87,7 @@ func newMemberKeys(s *State, m, old *ledger.Member) (*reason.Error, error) {
 		if s.registry.keys[key.ID()] != nil || ca {
 			return reason.New(reason.MemberKeyReused, "key %d of %q is registered", p, m.Name), nil
 		}
-		k, err := s.keyRecordFor(m.Org, key.ID())
+		k, err := s.memberKeyRecord(m.Org, key.ID(), old == nil)
 		if err != nil {
 			return nil, err
 		}
@@ -96,6 +96,16 @@ func newMemberKeys(s *State, m, old *ledger.Member) (*reason.Error, error) {
 		}
 	}
 	return nil, nil
+}
+
+// memberKeyRecord returns the device record that keeps a member from using a key, or nil. A rotation looks only at the
+// proven record. A thief with the member's line key could otherwise read each new key in the proposal, publish a
+// certificate for it, and so fail every rotation.
+func (s *State) memberKeyRecord(org ledger.OrgID, key ledger.Hash, joins bool) (*record.Key, error) {
+	if joins {
+		return s.keyRecordFor(org, key)
+	}
+	return s.Key(key)
 }
 
 // distinctKeyIDs reports whether each cosigning key of a member is unchanged or has a new key id. Both keys sign the

@@ -150,6 +150,9 @@ func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, erro
 	if p.Digest != v.Digest {
 		return refuse(reason.New(reason.ProposalDiffers, "")), nil
 	}
+	if refusal := s.registry.checkVoters(p, by); refusal != nil {
+		return refuse(refusal), nil
+	}
 	if refusal := signedVote(p, v, op.tx.Tx.Signers, m); refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -164,6 +167,15 @@ func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, erro
 	e.Members = by
 	e.Decision = counted.decision
 	return nil, nil
+}
+
+// checkVoters refuses a vote by a member that has approved the proposal in advance. by has the voters' numbers.
+func (r *registry) checkVoters(p *record.Proposal, by []uint64) *reason.Error {
+	member := r.newestSet().ApprovedInAdvance(p.Bodies)
+	if member != nil && slices.Contains(by, member.Number) {
+		return reason.New(reason.ApprovedInAdvance, "%q", member.Name)
+	}
+	return nil
 }
 
 // choiceOf returns a member's latest vote, or Abstain if it has not voted.
@@ -307,6 +319,9 @@ func applyVote(f *applier, op *operation, v *ledger.Vote) error {
 	if p == nil || p.State != ledger.ProposalOpen || p.Digest != v.Digest {
 		return fmt.Errorf("%w: the vote is not on an open proposal", ErrBadEntries)
 	}
+	if refusal := f.st.registry.checkVoters(p, by.members); refusal != nil {
+		return orBadEntries(refusal, nil)
+	}
 	c := countVotes(f, p, v, by.members, op.at)
 	if c.decision != op.Effects.Decision {
 		return fmt.Errorf("%w: the decision does not match the votes", ErrBadEntries)
@@ -346,7 +361,7 @@ func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at 
 	switch {
 	case v.Choice == ledger.Approve && approved >= need.threshold && signedEnough(&rec, m):
 		return tally{rec, ledger.Approved, need.grants && rec.Delay < f.st.channel.Delay}
-	case v.Choice == ledger.Reject && uint64(len(m.Members))-rejected < need.threshold:
+	case v.Choice == ledger.Reject && need.voters-rejected < need.threshold:
 		return tally{rec: rec, decision: ledger.Rejected}
 	}
 	return tally{rec: rec}

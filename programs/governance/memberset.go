@@ -34,6 +34,26 @@ func Rotation(
 	return change, nil
 }
 
+// ApproveInAdvance adds the signature of the governance key that a rotation replaces. See
+// [ledger.MemberSet.ApprovedInAdvance].
+func ApproveInAdvance(change *ledger.MemberSetChange, replaced ledger.Signer) error {
+	approval, err := ledger.SignMemberSet(change.Document, replaced)
+	if err != nil {
+		return err
+	}
+	change.Signatures = ledger.JoinSignatures(change.Signatures, []ledger.MemberSignature{approval})
+	return nil
+}
+
+// ApprovedInAdvance returns the member of the set now that has approved a proposal's operations in advance, or nil.
+func ApprovedInAdvance(now *ledger.MemberSet, operations []wire.Operation) *ledger.Member {
+	var bodies [][]byte
+	for _, o := range operations {
+		bodies = append(bodies, o.Body)
+	}
+	return now.ApprovedInAdvance(bodies)
+}
+
 // Removal returns the operation that removes a member from the set now. A quorum of 0 means the smallest number above
 // two thirds.
 func Removal(now *ledger.MemberSet, name string, quorum uint64) ([]byte, error) {

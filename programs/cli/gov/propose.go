@@ -172,6 +172,9 @@ func (s *session) propose(x *draft, approve bool) (*cli.Summary, error) {
 	digest := fmt.Sprintf("%x", ledger.Sum(body))
 	proposed := cli.Summarise(object{"proposal": index, "digest": digest}, "proposed  log index %d  digest %s",
 		index, digest)
+	if m := s.set.ApprovedInAdvance(x.op.Bodies); m != nil && m.Number == x.member {
+		approve = false // The proposal has the proposer's approval already.
+	}
 	if !approve { // Otherwise the vote prints the warnings.
 		s.printReadiness(&warnings, operations)
 		for line := range strings.Lines(warnings.String()) {

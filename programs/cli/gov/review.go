@@ -50,6 +50,9 @@ func (s *session) show(p *wire.ProposalPage) (end *signing.Ending, err error) {
 	if x.Delay > 0 {
 		fmt.Fprintf(w, "delay     %s between approval and effect\n", cli.Milliseconds(x.Delay))
 	}
+	if m := governance.ApprovedInAdvance(s.set, x.Operations); m != nil {
+		fmt.Fprintf(w, "vote      %s: approved in advance, so only the others vote\n", m.Name)
+	}
 	for _, v := range p.Votes {
 		fmt.Fprintf(w, "vote      %s: %s, log index %d\n", s.memberList(v.Vote.Members), v.Vote.Choice, v.LogIndex)
 	}

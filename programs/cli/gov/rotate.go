@@ -27,12 +27,13 @@ const nodePatience = 30 * time.Second
 type rotateFlags struct {
 	config, token, out string
 	existing           []string // as NAME=URI
+	signers            []string // the governance key afterwards, and optionally the one that it replaces
 }
 
 func newMemberRotate() *cobra.Command {
 	var f rotateFlags
 	cmd := &cobra.Command{
-		Use:   "rotate --config FILE --node URL --policy FILE --signer KEY [--pkcs11 URI] [--out FILE] [--json]",
+		Use:   "rotate --config FILE --node URL --policy FILE --signer KEY... [--pkcs11 URI] [--out FILE] [--json]",
 		Short: "Give your node new keys",
 		Long: `Generate six new keys beside those of your node, propose the member set that has them, and vote for it.
 Run the command on the node's machine, as the node's user or as root. The other members approve the proposal. The
@@ -41,11 +42,14 @@ every member, the command first waits until the running node has opened the keys
 
 To replace your governance key too, give the new one as --signer, and add --out. The command then only writes the
 signed member set to that file. Any member can pass it to quorate gov propose, so this also works if the old key is
-lost. See docs/guides/member/members.md.`,
+lost. If the ledger needs every member, you must give the old key as a second --signer. The file then has your approval,
+which nobody can take back, and only the other members vote. See docs/guides/member/members.md.`,
 		Example: "  quorate gov member rotate --config partner/quorate.json --signer partner/offline/governance.key",
 	}
 	cli.AllowRoot(cmd) // Only root may be able to read both the folder and the signer's key.
-	signerFlag(cmd)
+	cli.YesFlag(cli.Require(cmd, "signer"))
+	cmd.Flags().StringArrayVar(&f.signers, "signer", nil,
+		"the member's governance key, as a file or a KMS URI; to replace it, give the new key and then the old one")
 	cli.TokenFlag(cmd, &f.token)
 	cmd.Flags().StringVar(&f.config, "config", "", "configuration file of your node")
 	cmd.Flags().StringArrayVar(&f.existing, "key", nil,
@@ -63,6 +67,18 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(f.signers) > 1 && s.hasKeyOf(now.ByName(name)) {
+		return nil, input.Usage(fmt.Errorf("%s is the current governance key of %s; to replace it, give the new key as the first --signer",
+			keystore.Redact(s.keyFile), name))
+	}
+	inAdvance := !s.hasKeyOf(now.ByName(name)) && governance.Fragile(uint64(len(now.Members)), now.Quorum)
+	var replaced ledger.Signer
+	if inAdvance {
+		replaced, err = f.replacedKey(now.ByName(name))
+		if err != nil {
+			return nil, err
+		}
+	}
 	var keys map[uint64][]byte
 	err = cli.AsOwner(filepath.Dir(f.config), func() (err error) {
 		keys, err = f.generate(s.cmd.Context(), dir, now)
@@ -75,6 +91,11 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+	if inAdvance {
+		if err := governance.ApproveInAdvance(change, replaced); err != nil {
+			return nil, err
+		}
+	}
 	const backUp = "Back up the folder now, because earlier backups lack the new keys."
 	if f.out != "" {
 		if err := printMemberSetChange(s.out, now, change); err != nil {
@@ -84,6 +105,9 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 			return nil, err
 		}
 		result := cli.Summarise(object{"file": f.out}, "Wrote %s. A member proposes it with: quorate gov propose --signer KEY --title TEXT %[1]s", f.out)
+		if inAdvance {
+			result.Add("The file has the approval of %s, so only the other members vote on it.", name)
+		}
 		return result.Add(backUp), nil
 	}
 	p := proposalFlags{title: name + " has new keys", valid: defaultValidity, approve: true}
@@ -109,11 +133,32 @@ func (f *rotateFlags) node(s *session, now *ledger.MemberSet) (name, dir string,
 	if n == nil || now.ByName(n.Member) == nil || n.Channel != "" && n.Channel != fmt.Sprintf("%x", channel) {
 		return "", "", input.Usage(fmt.Errorf("%s has no node of this ledger's members, which are %s; check --config and the context", f.config, memberNames(now)))
 	}
-	if f.out == "" && ledger.Sum(now.ByName(n.Member).Keys[ledger.KeyGovernance]) != s.key.KeyID() {
+	if f.out == "" && !s.hasKeyOf(now.ByName(n.Member)) {
 		return "", "", input.Usage(fmt.Errorf("%s is not the governance key of %s; to make it that, add --out",
 			keystore.Redact(s.keyFile), n.Member))
 	}
 	return n.Member, file.Path(installation.NodeKeysDir), nil
+}
+
+// hasKeyOf reports whether the session's key is a member's governance key.
+func (s *session) hasKeyOf(m *ledger.Member) bool {
+	return ledger.Sum(m.Keys[ledger.KeyGovernance]) == s.key.KeyID()
+}
+
+// replacedKey returns the member's current governance key, which must be the second --signer.
+func (f *rotateFlags) replacedKey(m *ledger.Member) (ledger.Signer, error) {
+	if len(f.signers) != 2 {
+		return nil, input.Usage(fmt.Errorf("the ledger needs every member, so %s must approve with its current governance key; give the new key as --signer, and the current one as a second --signer", m.Name))
+	}
+	key, _, err := input.ReadSigner(f.signers[1])
+	if err != nil {
+		return nil, err
+	}
+	if key.KeyID() != ledger.Sum(m.Keys[ledger.KeyGovernance]) {
+		return nil, input.Usage(fmt.Errorf("%s is not the current governance key of %s; give that key as the second --signer",
+			keystore.Redact(f.signers[1]), m.Name))
+	}
+	return key, nil
 }
 
 // generate adds the new keys to a node's key directory, and returns their public halves by purpose. If the other

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/describe"
@@ -56,6 +57,9 @@ func withSession[T any](
 		s.nodes = c.Nodes().URLs()
 		if signer := cmd.Flags().Lookup("signer"); signer != nil {
 			s.keyFile = signer.Value.String()
+			if list, ok := signer.Value.(pflag.SliceValue); ok {
+				s.keyFile = list.GetSlice()[0] // The command reads the further keys itself.
+			}
 			if s.key, s.keySPKI, err = input.ReadSigner(s.keyFile); err != nil {
 				return none, err
 			}

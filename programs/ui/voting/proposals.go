@@ -54,11 +54,18 @@ func (b *ballot) proposers(p *wire.ProposalPage) []ui.Key {
 	return b.keysOf(func(m ledger.Member) bool { return m.Number == p.Proposal.Proposal.Member })
 }
 
+// approvedInAdvance reports whether a member has approved a proposal in advance, and so has no vote on it.
+func (b *ballot) approvedInAdvance(p *wire.ProposalPage, m ledger.Member) bool {
+	signer := governance.ApprovedInAdvance(b.members, p.Proposal.Proposal.Operations)
+	return signer != nil && signer.Number == m.Number
+}
+
 // awaits reports whether a proposal lacks the vote of a member whose key the admin has.
 func (b *ballot) awaits(p *wire.ProposalPage) bool {
 	row := p.Row()
 	return isOpen(p.Status) && len(b.keysOf(func(m ledger.Member) bool {
-		return !slices.Contains(row.Approve, m.Number) && !slices.Contains(row.Reject, m.Number)
+		voted := slices.Contains(row.Approve, m.Number) || slices.Contains(row.Reject, m.Number)
+		return !voted && !b.approvedInAdvance(p, m)
 	})) > 0
 }
 
@@ -66,6 +73,9 @@ func (b *ballot) awaits(p *wire.ProposalPage) bool {
 // A member that has not voted abstains already.
 func (b *ballot) choosers(p *wire.ProposalPage, verb string) []ui.Key {
 	return b.keysOf(func(m ledger.Member) bool {
+		if b.approvedInAdvance(p, m) {
+			return false
+		}
 		if v := lastVote(p, m.Number); v != nil {
 			return v.Choice != verb
 		}
@@ -274,6 +284,8 @@ func (p *proposal) votes() {
 	for _, m := range p.members.Members {
 		if v := lastVote(p.ProposalPage, m.Number); v != nil {
 			s.Row(view.Text(m.Name), p.Request.Status(v.Choice).Noting(view.Timestamp(v.Time).Text))
+		} else if p.approvedInAdvance(p.ProposalPage, m) {
+			s.Row(view.Text(m.Name), p.Request.Status("approved in advance"))
 		} else if isOpen(p.Status) {
 			s.Row(view.Text(m.Name), p.Request.Status("not voted"))
 		}
