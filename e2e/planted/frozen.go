@@ -8,6 +8,8 @@ var frozenBugs = []bug{
 	frozen("ready-blocked-by-few", "f members cannot keep a candidate out with a pending proposal",
 		"ledger/state/admission.go", "countChoice(r.proposals[index], m, ledger.Approve) > uint64(len(m.Members))-m.Quorum",
 		"countChoice(r.proposals[index], m, ledger.Approve) >= uint64(len(m.Members))-m.Quorum"),
+	frozen("advance-approves-more", "an approval in advance covers only the member set",
+		"ledger/memberchain.go", "len(bodies) != 1 ||", "len(bodies) == 0 ||"),
 	frozen("allowance-tolerance", "padding is tolerated only up to twice the allowance",
 		"ledger/state/allowance.go", "b.used < 2*b.limit", "b.used < 3*b.limit"),
 	frozen("proposer-always-pays", "a proposer pays only for a block with a transaction that has no log entry",

@@ -39,6 +39,7 @@ var digests = map[string]string{
 	"13-delays-after-a-reset.zst":   "7b15dededc58fd2ba14d2db22bb8f999e7e28dfffd98892b8d171d29c8849733",
 	"14-mutants.zst":                "e8d5f81a9760ca3beb31acf25e1d9637064ccd34837e929bc2c6c3a86e879846",
 	"15-holders-suspension.zst":     "46741f0e7d7e140f9a5f239c7c67009bc52ea08a7740f7c38b8552ff2ef6742b",
+	"16-stolen-governance-key.zst":  "370fd25e878f1c256006e9971f65c13fb9f179676c2fd4dc2a1e14ff69f97f8e",
 }
 
 // charges has, for each file, the SHA-256 of what its blocks add to the counts of quotas, work and allowances. The root
@@ -59,6 +60,7 @@ var charges = map[string]string{
 	"13-delays-after-a-reset.zst":   "6e566dba2ea047b9fda3ac771c6d54ad59d6c3737b3abf749382f72e0e99fd37",
 	"14-mutants.zst":                "0b901e903a5dd4c4aaacc6a4f7f1c9b9255533c5421b71d561ba04c1d5317623",
 	"15-holders-suspension.zst":     "45f9d35c4c856c94b4071f895ee1305a9e58b9d7923bdb5d5247d3eb977ff27a",
+	"16-stolen-governance-key.zst":  "b7ae7a651b995ed3df809d6e11e84e9bf7ce86e10546ac801aaef171e1a8433e",
 }
 
 // TestFrozenBlocks executes every frozen block, and requires the recorded root and results. If it fails after a change,
