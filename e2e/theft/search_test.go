@@ -102,9 +102,9 @@ func (w *world) history(p *page, seed uint64) {
 	kind := kinds()[seed%uint64(len(kinds()))]
 	turn := seed / uint64(len(kinds()))
 	several := []string{kind}
+	decisive := w.decisiveKeys()
 	for _, other := range kinds() {
-		decisive := other == governanceKey && w.needsEverybody() // No vote passes without that key.
-		if other != kind && (decisive || w.rng.IntN(3) == 0) {
+		if other != kind && (slices.Contains(decisive, other) || w.rng.IntN(3) == 0) {
 			several = append(several, other)
 		}
 	}
@@ -123,7 +123,8 @@ func (w *world) history(p *page, seed uint64) {
 		if len(stolen) == 1 {
 			w.thief.exhaust(kind, turn)
 		}
-		if round > 0 && kind == adminKeys && turn%2 == 0 {
+		// On a small ledger, this thief has the governance key, so no vote may come before the page's first step.
+		if round > 0 && kind == adminKeys && turn%2 == 0 && !w.needsEverybody() {
 			w.checkForestalledVote()
 		}
 		w.evict(p)
@@ -137,6 +138,18 @@ func (w *world) history(p *page, seed uint64) {
 		w.thief = nil
 	}
 	w.checkSanctions()
+}
+
+// decisiveKeys returns the kinds of key that the second thief always steals. If every vote needs the governance key,
+// the owner must replace it while the thief can still publish. Random thefts meet this case too rarely.
+func (w *world) decisiveKeys() []string {
+	switch {
+	case !w.needsEverybody():
+		return nil
+	case w.rng.IntN(2) == 0:
+		return []string{governanceKey}
+	}
+	return []string{governanceKey, lineKey, caKey}
 }
 
 // checkForestalledVote checks that the members can revoke an organisation for a second time, although the thief has
