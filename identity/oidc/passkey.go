@@ -77,12 +77,19 @@ func newRelyingParty(cfg *Config, host string) (*relyingParty, error) {
 	}
 	library, err := webauthn.New(&webauthn.Config{RPID: host, RPDisplayName: cfg.name(),
 		RPOrigins: []string{cfg.Issuer},
+		Response:  responsePolicy(),
 		AuthenticatorSelection: wire.AuthenticatorSelection{ResidentKey: wire.ResidentKeyRequirementRequired,
 			RequireResidentKey: wire.ResidentKeyRequired(), UserVerification: wire.VerificationRequired}})
 	if err != nil {
 		return nil, err
 	}
 	return &relyingParty{cfg: cfg, host: host, library: library}, nil
+}
+
+// responsePolicy accepts CBOR maps whose keys are not sorted. WebAuthn Level 3 section 2.4 requires that order, but
+// some authenticators and clients ignore it. Refusing them would lock people out of their passkeys.
+func responsePolicy() wire.ResponsePolicy {
+	return wire.ResponsePolicy{AllowNonCanonicalKeyOrder: true}
 }
 
 // assertionOptions returns the options with which any passkey signs a message.
@@ -95,7 +102,7 @@ func (rp *relyingParty) assertionOptions(message []byte) (*wire.CredentialAssert
 func (rp *relyingParty) verifyAssertion(
 	ctx context.Context, encoded, message []byte,
 ) (who *person.Person, a phone.Answer, err error) {
-	parsed, err := wire.ParseCredentialRequestResponseBytes(encoded)
+	parsed, err := wire.ParseCredentialRequestResponseBytes(encoded, wire.WithResponsePolicy(responsePolicy()))
 	if err != nil {
 		return nil, a, reason.New(reason.BadRequest, "the WebAuthn assertion is malformed")
 	}
@@ -194,7 +201,7 @@ func (rp *relyingParty) creationOptions(
 func (rp *relyingParty) verifyRegistration(
 	user passkeyUser, challenge string, encoded []byte,
 ) (*person.Passkey, error) {
-	parsed, err := wire.ParseCredentialCreationResponseBytes(encoded)
+	parsed, err := wire.ParseCredentialCreationResponseBytes(encoded, wire.WithResponsePolicy(responsePolicy()))
 	if err != nil {
 		return nil, err
 	}

@@ -155,7 +155,8 @@ func (s *systems) only(kind string) callout.Data {
 	return events[0].Data
 }
 
-// An authenticator holds one passkey, and plays the pages' script for a tab.
+// An authenticator holds one passkey, and plays the pages' script for a tab. Like some real ones, it does not sort the
+// keys of its CBOR maps.
 type authenticator struct {
 	origin string
 	id     []byte
