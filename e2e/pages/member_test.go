@@ -121,6 +121,28 @@ func TestMemberWork(t *testing.T) {
 	d.replaceAdmin()
 }
 
+// TestApprovalInAdvance checks that the admins' pages and the console show a member's approval of its own new
+// governance key. The ledger refuses that member's vote, so the pages must not ask for it.
+func TestApprovalInAdvance(t *testing.T) {
+	w := consortium(t, "--members 2 --no-services")
+	w.run(`echo 'export QUORATE_NODE=${QUORATE_NODE%%%%,*}' >> q/env`) // The node that has answered a write has it.
+	d := memberDesk{w.pages("--key-dir q/orgs/ca-b"), w}
+	w.run("quorate key new next-governance")
+	w.run("quorate gov member rotate --config q/members/ca-b/quorate.json --out members" +
+		" --signer next-governance.key --signer q/orgs/ca-b/governance.key")
+	path := "/proposals/" + d.field("proposal",
+		"quorate gov propose --signer q/orgs/ca-a/governance.key --title 'New keys' members")
+
+	d.open(path + "?lang=en")
+	d.shows("main", `ca-a\s+not voted`, `ca-b\s+approved in advance`)
+	if d.eval(`$$('a[href*="?digest="]').length`) != "0" {
+		t.Error("the page offers a vote to the member that has approved in advance")
+	}
+
+	d.navigate(w.run("echo $QUORATE_NODE") + "/console/main" + path + "?lang=en")
+	d.shows("main", `ca-a\s+not voted`, `ca-b\s+approved in advance`)
+}
+
 // voteOnRule gives each kind of vote on a rule that replaces another. It returns pages of a proposal that stays open.
 func (d memberDesk) voteOnRule() []string {
 	propose := func(serial, flags string) string {
