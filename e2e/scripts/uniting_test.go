@@ -72,13 +72,13 @@ func TestUnitingGuide(t *testing.T) {
 // TestUnitingKeepsTheClients unites a CA that has real clients, and a vendor's lot.
 func TestUnitingKeepsTheClients(t *testing.T) {
 	testtier.Soak(t)
-	runWithStepCA(t, "testdata/uniting.sh")
+	runIsolated(t, testkit.Must(os.ReadFile("testdata/uniting.sh")))
 }
 
 // TestUnitingSurvivesKills kills the command again and again, each time a little later.
 func TestUnitingSurvivesKills(t *testing.T) {
 	testtier.Soak(t)
-	runWithStepCA(t, "testdata/uniting.sh", "KILLS=yes")
+	runIsolated(t, testkit.Must(os.ReadFile("testdata/uniting.sh")), "KILLS=yes")
 }
 
 // TestUnitingHasNoDeadEnd interrupts uniting, takes something away, and finishes as the guide says.
@@ -107,7 +107,7 @@ func TestUnitingHasNoDeadEnd(t *testing.T) {
 				initdb := testtier.Peer(t, append(found, "initdb")[0])
 				env = append(env, "POSTGRES="+filepath.Dir(initdb))
 			}
-			runWithStepCA(t, "testdata/uniting-losses.sh", env...)
+			runIsolated(t, testkit.Must(os.ReadFile("testdata/uniting-losses.sh")), env...)
 		})
 	}
 }
