@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // guideScripts returns the commands under the heading "Change names and limits" of the guide for one organisation.
@@ -63,6 +64,7 @@ func TestServiceFollowsChanges(t *testing.T) {
 }
 
 func TestServiceSaysWhyItCannotIssue(t *testing.T) {
+	testtier.Soak(t)
 	s := startAlone(t)
 	// warns waits for a check to fail. Whatever a load balancer probes must still pass.
 	warns := func(check, pattern string) {

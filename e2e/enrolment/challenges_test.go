@@ -69,6 +69,7 @@ describe caddy/certificates/*/10.20.0.5/10.20.0.5.crt`
 
 // TestChallengesAlone follows the guide with certbot and lego, whose challenges use the real ports and a real resolver.
 func TestChallengesAlone(t *testing.T) {
+	testtier.Soak(t)
 	t.Parallel()
 	harness.Uses(t)
 	for _, peer := range strings.Fields("bash openssl jq lego certbot dnsmasq ip ss unshare nsenter") {

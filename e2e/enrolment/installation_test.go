@@ -179,6 +179,7 @@ func TestRestoreTwice(t *testing.T) {
 
 // TestRestoreOverFolder restores over a folder that is newer than the backup, and in part damaged.
 func TestRestoreOverFolder(t *testing.T) {
+	testtier.Soak(t)
 	const restore = `quorate restore monday.zip $CONFIG --sole-member`
 	s := newInstallation(t, "")
 	running := s.serveInstallation()
@@ -261,6 +262,7 @@ func TestCRLAfterCrashingBlock(t *testing.T) {
 
 // TestOCSPAfterRotation checks that the service certifies a node's new responder key at once.
 func TestOCSPAfterRotation(t *testing.T) {
+	testtier.Soak(t)
 	s := newInstallation(t, "")
 	s.serveInstallation()
 	s.run(`quorate gov member rotate $CONFIG --signer safe/governance.key --yes`)
@@ -541,6 +543,7 @@ func TestRestoreVendor(t *testing.T) {
 
 // TestServiceGrows follows the guide to PostgreSQL, and then to a node that runs apart.
 func TestServiceGrows(t *testing.T) {
+	testtier.Soak(t)
 	s := newInstallation(t, "")
 	s.setenv("DATABASE", storetest.Postgres(t)+"&password=hunter2")
 	move := strings.TrimSpace(guide(t, "Move to PostgreSQL")[0])

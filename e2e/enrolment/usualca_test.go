@@ -149,6 +149,7 @@ renew() {
 
 // TestDevicesSurviveRootRotation renews certificates on devices that trust only one of two roots.
 func TestDevicesSurviveRootRotation(t *testing.T) {
+	testtier.Soak(t)
 	testtier.Peer(t, "jq")
 	testtier.Peer(t, "pki")
 	s, _ := newShell(t, "--members", "1", "--no-services")

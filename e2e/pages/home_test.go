@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestOverview opens the pages after "quorate init", and watches the first one notice that the daemon has stopped.
 func TestOverview(t *testing.T) {
+	testtier.Soak(t)
 	w, daemon := alone(t, "--operator --vendor")
 	b := w.pages("")
 	b.until(`$("h1").innerText == "All is well"`)

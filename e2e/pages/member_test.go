@@ -112,6 +112,7 @@ func TestMemberAlone(t *testing.T) {
 
 // TestMemberWork has two members. The admin at the browser has the keys of the second.
 func TestMemberWork(t *testing.T) {
+	testtier.Soak(t)
 	w := consortium(t, "--members 2 --no-services")
 	w.run(`echo 'export QUORATE_NODE=${QUORATE_NODE%%%%,*}' >> q/env`) // The node that has answered a write has it.
 	d := memberDesk{w.pages("--key-dir q/orgs/ca-b"), w}

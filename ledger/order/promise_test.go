@@ -90,6 +90,9 @@ func TestPromise(t *testing.T) {
 		{2, 1, 0, 0}, {3, 1, 0, 0}, {4, 1, 0, 90 * time.Second}, {7, 2, 0, 8 * time.Minute},
 	} {
 		t.Run(fmt.Sprintf("%d members, %d dishonest, %d down", x.members, x.dishonest, x.down), func(t *testing.T) {
+			if x.dishonest > 1 {
+				testtier.Soak(t) // This row would take over a third of the sample's time.
+			}
 			t.Parallel()
 			var longest time.Duration
 			for seed := first; seed < first+seeds && !t.Failed(); seed++ {
