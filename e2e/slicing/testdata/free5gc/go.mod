@@ -2,7 +2,7 @@ module free5gc
 
 go 1.27.0
 
-require github.com/free5gc/openapi v1.3.0
+require github.com/free5gc/openapi v1.3.1
 
 require (
 	github.com/felixge/httpsnoop v1.0.4 // indirect
